@@ -56,10 +56,10 @@ frame_max_mb: 64
 # Maximum number of elements in all lists, maps and structs of one message.
 element_max_count: 1000000
 
-# Maximum time to receive one message.
+# Maximum time without progress while a message is received.
 frame_timeout_ms: 20000
 
-# Maximum time for a client to receive a response.
+# Maximum time without progress while a response is sent.
 send_timeout_ms: 20000
 
 # ---- Sessions, queries and writes of clients.

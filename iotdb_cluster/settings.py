@@ -234,8 +234,10 @@ class Settings:
     element_max_count: int = NETWORK.setting(
         1_000_000, "Maximum number of elements in all lists, maps and structs of one message.", COUNT
     )
-    frame_timeout_ms: int = NETWORK.setting(20_000, "Maximum time to receive one message.", TIME_MS)
-    send_timeout_ms: int = NETWORK.setting(20_000, "Maximum time for a client to receive a response.", TIME_MS)
+    frame_timeout_ms: int = NETWORK.setting(
+        20_000, "Maximum time without progress while a message is received.", TIME_MS
+    )
+    send_timeout_ms: int = NETWORK.setting(20_000, "Maximum time without progress while a response is sent.", TIME_MS)
 
     write_deadline_ms: int = CLIENTS.setting(
         0,

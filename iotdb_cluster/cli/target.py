@@ -40,7 +40,9 @@ CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), Path("conf"))
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
 
 LOGIN_MS = 3_000
-"""How long a person waits to hear that a node does not answer."""
+"""How long a person waits for each node to hear that it does not answer."""
+SLOW_LOGIN_MS = 4_000
+"""The time for one more attempt, in case the link is slow."""
 THIS_NODE = "--node or IOTDB_NODE names its local_client_port (55560 by default)"
 NO_QUORUM = f"no majority of the nodes answers. {WAY_OUT}"
 QUORUM_S = 4.0
@@ -66,7 +68,7 @@ def logged_in(
     nodes = client_nodes(node)
     session = Session(nodes, user, password, dialect=dialect, **more)
     try:
-        session.open(within_ms=LOGIN_MS * len(nodes))
+        session.open(within_ms=LOGIN_MS * len(nodes) + SLOW_LOGIN_MS)
     except TlsFailed as error:
         raise CommandRefused(error.message) from error
     except Unreachable as error:

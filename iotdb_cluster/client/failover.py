@@ -12,13 +12,13 @@ FIRST_PAUSE_S = 0.02
 LONGEST_PAUSE_S = 0.5
 
 CONNECT_TIMEOUT_MS = 2_000
-"""How long a node may take to accept a connection before the next node is tried."""
+"""How long a node may take for each step of a new connection before the next node is tried."""
 
 ATTEMPT_TIMEOUT_MS = 5_000
-"""How long a node may take to answer a repeatable call before the next node is tried."""
+"""How long a repeatable call may make no progress before the next node is tried."""
 
 FIRST_CONTACT_S = 2.5
-"""If no node answers within this time, the addresses are probably wrong. Later, a cluster may be restarting."""
+"""If all nodes refuse the first connection so long, the addresses are probably wrong. Later, they may be restarting."""
 
 SLOW_S = 2.5
 """If a patient call loses its answer after this time, the node may be busy with it rather than dead."""
@@ -29,14 +29,15 @@ EARLY_S = 0.01
 Address = tuple[str, int]
 
 
-class Closable(Protocol):
-    """A connection."""
+class Connection(Protocol):
+    def allow_progress_until(self, latest_s: float) -> None:
+        """Let a call outlast its timeout while its bytes move, up to this time."""
 
     def close(self) -> None:
         """End it; a second time does nothing."""
 
 
-C = TypeVar("C", bound=Closable)
+C = TypeVar("C", bound=Connection)
 T = TypeVar("T")
 
 
@@ -108,25 +109,33 @@ class Failover(Generic[C]):
         be harmless, even if another client wrote in between. A `patient` call gives one node all the remaining time.
         If it was slow there, it never goes to that node again: more copies would only add to the load. A query that
         a node has ended for its time limit is never repeated. `timeout_ms` replaces the timeout of the constructor.
+
+        A silent node is left early for the next one. If no node does better, the link may be slow. So after each round
+        in which a node was silent, the nodes get twice the time.
         """
         begun_s = self._now_s()
         ends_at_s = begun_s + (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000
-        failures = 0
+        failures = silent_rounds = 0
+        has_met_silence = False
         slow_at: set[Address] = set()
         cause: RequestError | None = None
         while True:
             asked, asked_at_s = self.address, self._now_s()
             left_ms = int((ends_at_s - asked_at_s) * 1000)
+            connect_ms = min(left_ms, CONNECT_TIMEOUT_MS << silent_rounds)
+            attempt_ms = left_ms if patient or not repeatable else min(left_ms, ATTEMPT_TIMEOUT_MS << silent_rounds)
             try:
-                return self._attempt(
-                    attempt, left_ms if patient or not repeatable else min(left_ms, ATTEMPT_TIMEOUT_MS)
-                )
+                return self._attempt(attempt, connect_ms, attempt_ms, ends_at_s)
             except RequestError as error:
                 may_help = repeatable and not is_over_time_limit(error)
                 may_repeat = may_help if isinstance(error, OutcomeUnknown) else had_no_effect(error)
                 failures += 1
-                if isinstance(error, Unreachable) and not self._has_met_one and failures >= len(self._addresses):
-                    ends_at_s = min(ends_at_s, begun_s + FIRST_CONTACT_S)
+                if isinstance(error, Unreachable | OutcomeUnknown):
+                    has_met_silence |= self._now_s() - asked_at_s >= connect_ms / 1000 - EARLY_S
+                if failures % len(self._addresses) == 0:
+                    silent_rounds, has_met_silence = silent_rounds + has_met_silence, False
+                    if isinstance(error, Unreachable) and not self._has_met_one and not silent_rounds:
+                        ends_at_s = min(ends_at_s, begun_s + FIRST_CONTACT_S)
                 pause_s = self._pause_after(failures)
                 if patient and isinstance(error, OutcomeUnknown) and self._now_s() - asked_at_s >= SLOW_S:
                     slow_at.add(asked)
@@ -157,12 +166,13 @@ class Failover(Generic[C]):
         if connection is not None:
             connection.close()
 
-    def _attempt(self, attempt: Callable[[C, int], T], timeout_ms: int) -> T:
+    def _attempt(self, attempt: Callable[[C, int], T], connect_ms: int, attempt_ms: int, ends_at_s: float) -> T:
         try:
             if self._connection is None:
-                self._connection = self._connect(self.address, min(timeout_ms, CONNECT_TIMEOUT_MS))
+                self._connection = self._connect(self.address, connect_ms)
                 self._has_met_one = True
-            return attempt(self._connection, timeout_ms)
+            self._connection.allow_progress_until(ends_at_s)
+            return attempt(self._connection, attempt_ms)
         except RemoteError as error:
             self._choose_next(typed(error))
             raise typed(error) from error

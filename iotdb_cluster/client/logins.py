@@ -54,6 +54,9 @@ class Login:
     precision: Precision = Precision.MS
     """The unit of the cluster's times."""
 
+    def allow_progress_until(self, latest_s: float) -> None:
+        self.client.allow_progress_until(latest_s)
+
     def close(self) -> None:
         """Close the connection; a second time does nothing."""
         self.client.close()
@@ -187,13 +190,7 @@ class Logins:
 
     def _log_in(self, address: Address, timeout_ms: int) -> Login:
         account = self._account
-        # A silent node may only be busy. To give it up early helps only if there is another one.
-        is_alive = (
-            liveness_at(address, SERVICE, "getProperties", account.tls)
-            if len(self._addresses) > 1
-            else lambda host: True
-        )
-        client = ThriftClient(address, SERVICE, connect_timeout_ms=timeout_ms, is_alive=is_alive, tls=account.tls)
+        client = ThriftClient(address, SERVICE, connect_timeout_ms=timeout_ms, tls=account.tls)
         try:
             request = structs.TSOpenSessionReq(
                 client_protocol=PROTOCOL_V1,
@@ -207,11 +204,16 @@ class Logins:
             answer = _retryable(lambda: client.call("openSession", (request,), timeout_ms))
             check(answer.status)
             zone = structs.TSSetTimeZoneReq(sessionId=answer.sessionId, timeZone=account.time_zone)
+            asked_at_s = monotonic()
             check(_retryable(lambda: client.call("setTimeZone", (zone,), timeout_ms)))
+            round_trip_s = monotonic() - asked_at_s
             precision = _precision_of(answer)
         except ClusterError:
             client.close()
             raise
+        # A silent node may only be busy. To give it up early helps only if there is another one.
+        if len(self._addresses) > 1:
+            client.is_alive = liveness_at(address, SERVICE, "getProperties", account.tls, round_trip_s)
         return Login(address, client, answer.sessionId, precision)
 
 

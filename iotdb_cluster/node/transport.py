@@ -101,13 +101,9 @@ class PeerTransport:
         return connection, connection.send(method, arguments, self._connector.left_ms(ends_at_ms))
 
     def _take_idle(self, place: Place) -> PeerConnection | None:
-        while True:
-            with self._guard:
-                idle = self._idle.get(place)
-                connection = idle.pop() if idle else None
-            if connection is None or connection.is_usable:
-                return connection
-            connection.close()
+        with self._guard:
+            idle = self._idle.get(place)
+            return idle.pop() if idle else None
 
     def _give_back(self, place: Place, connection: PeerConnection) -> None:
         """Keep the connection for the next call, and close those that were idle for too long."""

@@ -95,6 +95,7 @@ class ThriftClient(Channel):
         if self._unread is not None:
             self._unread.block(None)
             self._unread = None
+        self.check_open()
         begun = self.begin_call(method, args)
         if begun.unsent:
             self.end_send(begun.unsent, timeout_ms)
@@ -118,6 +119,7 @@ class Liveness:
     _method: str
     """Needs no arguments and no login."""
     _tls: Tls | None = None
+    _round_trip_s: int = 0
     _lock: Lock = field(default_factory=Lock)
     _asked_at_s: float = -FRESH_S
     _is_alive: bool = True
@@ -132,7 +134,7 @@ class Liveness:
 
     def _answers(self) -> bool:
         """Also a refusal is an answer. An error of this machine says nothing about the other one."""
-        timeout_ms = ALIVE_TIMEOUT_MS // 2
+        timeout_ms = ALIVE_TIMEOUT_MS // 2 + 2_000 * self._round_trip_s
         try:
             with ThriftClient(self._address, self._service, connect_timeout_ms=timeout_ms, tls=self._tls) as client:
                 client.call(self._method, (), timeout_ms)
@@ -145,10 +147,15 @@ class Liveness:
         return True
 
 
-def liveness_at(address: tuple[str, int], service: str, method: str, tls: Tls | None) -> Callable[[str], bool]:
-    """A function that finds out whether the node at `address` still answers, given the IP address of its host."""
+def liveness_at(
+    address: tuple[str, int], service: str, method: str, tls: Tls | None, round_trip_s: float = 0.0
+) -> Callable[[str], bool]:
+    """A function that finds out whether the node at `address` still answers, given the IP address of its host.
+
+    The node gets more time if the link to it has a long round trip.
+    """
     named = tls and replace(tls, host=address[0])
-    return lambda ip: _shared_liveness((ip, address[1]), service, method, named)()
+    return lambda ip: _shared_liveness((ip, address[1]), service, method, named, round(round_trip_s))()
 
 
 _shared_liveness = lru_cache(1024)(Liveness)

@@ -8,7 +8,8 @@ from contextlib import ExitStack, suppress
 from typing import Self
 
 from iotdb_cluster.errors import OutcomeUnknown, TlsFailed, Unreachable
-from iotdb_cluster.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, PlainAnswer, Stream
+from iotdb_cluster.rpc.patience import Patience
+from iotdb_cluster.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, LOOK_S, PlainAnswer, Stream
 from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.types.identity import address_text
@@ -23,15 +24,15 @@ ASKING_MS = 4_000
 class Channel:
     """A connected socket, used by one thread at a time. Any error closes it.
 
-    Timeouts begin with the call. `Unreachable` means that no complete message was sent, so the call had no effect.
-    Later errors are `OutcomeUnknown`.
+    Timeouts begin with the call; see also `allow_progress_until`. `Unreachable` means that no complete message was
+    sent, so the call had no effect. Later errors are `OutcomeUnknown`.
 
     A machine without power or network does not end its connections. So `is_alive` is called now and then while an
     answer is missing, with the IP address of the other side (see `liveness_at`). If it returns false, nobody waits
     any longer.
     """
 
-    __slots__ = ("_frame_max_bytes", "_has_received", "_is_alive", "_stream", "name")
+    __slots__ = ("_frame_max_bytes", "_has_received", "_latest_s", "_stream", "is_alive", "name")
 
     def __init__(
         self,
@@ -42,7 +43,8 @@ class Channel:
         tls: Tls | None,
     ) -> None:
         self.name = address_text(address)
-        self._is_alive = is_alive
+        self.is_alive = is_alive
+        self._latest_s = AT_ONCE
         self._frame_max_bytes = frame_max_bytes
         self._has_received = False
         if tls is None:
@@ -96,6 +98,20 @@ class Channel:
             return isinstance(error, BlockingIOError)
         return False
 
+    def allow_progress_until(self, latest_s: float) -> None:
+        """Let a call outlast its timeout while its bytes move, up to this time of `time.monotonic`."""
+        self._latest_s = latest_s
+
+    def check_open(self) -> None:
+        """Raise `Unreachable` if the other side has closed the connection since its last answer.
+
+        A call would be lost without an answer, and its caller could not know that it had no effect. A new connection is
+        not checked, because what has arrived there is a refusal with its reason.
+        """
+        if self._has_received and not self.is_usable:
+            self.close()
+            raise Unreachable(f"{self.name} had closed the connection before the call")
+
     def begin_send(self, message: bytes) -> Bytes:
         """Send what the socket takes without waiting. Return the rest of the frame, also after an error."""
         return self._stream.begin_send(len(message).to_bytes(4, "big"), message)
@@ -103,7 +119,7 @@ class Channel:
     def end_send(self, rest: Bytes, timeout_ms: int) -> None:
         """Send the rest of a frame."""
         try:
-            self._stream.end_send(rest, time.monotonic() + timeout_ms / 1000)
+            self._stream.end_send_patiently(rest, Patience(timeout_ms / 1000, self._latest_s))
         except BlockingIOError:
             self.close()
             raise Unreachable(f"{self.name} did not take the whole call within {timeout_ms} ms") from None
@@ -112,11 +128,11 @@ class Channel:
             raise Unreachable(f"{self.name} did not take the whole call: {error.strerror or error}") from error
 
     def receive_frame(self, timeout_ms: int) -> bytes:
-        ends_at_s = time.monotonic() + timeout_ms / 1000
+        patience = Patience(timeout_ms / 1000, self._latest_s)
         try:
-            buffer = self._first(ends_at_s)
+            buffer = self._first(patience)
             while len(buffer) < 4:
-                buffer += self._take(4 - len(buffer), ends_at_s)
+                buffer += self._take(4 - len(buffer), patience.ends_at_s)
             length = int.from_bytes(buffer[:4], "big", signed=True)
             if not 0 < length <= self._frame_max_bytes:
                 raise self._broken(f"announced a frame of {length} bytes")
@@ -125,7 +141,8 @@ class Channel:
                 raise self._broken("sent more than one answer to one call")
             parts = [buffer[4:]]
             while missing > 0:
-                parts.append(self._take(min(missing, LARGE_READ_BYTES), ends_at_s, expects_all=True))
+                patience.count(len(parts[-1]))
+                parts.append(self._take(min(missing, LARGE_READ_BYTES), patience.ends_at_s, expects_all=True))
                 missing -= len(parts[-1])
         except BlockingIOError:
             raise self._broken(f"gave no answer within {timeout_ms} ms") from None
@@ -143,18 +160,32 @@ class Channel:
     def close(self) -> None:
         self._stream.close()
 
-    def _first(self, ends_at_s: float) -> bytes:
-        """The first bytes of an answer."""
-        while (ask_at_s := time.monotonic() + SILENT_MS / 1000) < ends_at_s - ASKING_MS / 1000:
-            with suppress(BlockingIOError):
-                return self._take(FIRST_READ_BYTES, ask_at_s)
-            # A name may lead to several machines, so ask the one of this connection.
-            is_alive = self._is_alive(self._stream.socket.getpeername()[0])
-            with suppress(BlockingIOError):  # the answer may have come meanwhile
-                return self._take(FIRST_READ_BYTES, AT_ONCE)
-            if not is_alive:
-                raise self._broken("does not answer any more")
-        return self._take(FIRST_READ_BYTES, ends_at_s)
+    def _first(self, patience: Patience) -> bytes:
+        """The first bytes of an answer.
+
+        The call may still be on its way: the kernel takes megabytes at once, however slow the link is.
+        """
+        unacknowledged, asked_at_s = 0, AT_ONCE
+        while True:
+            ask_at_s = max(asked_at_s, patience.progressed_at_s) + SILENT_MS / 1000
+            may_ask = ask_at_s < patience.ends_at_s - ASKING_MS / 1000
+            if may_ask and time.monotonic() >= ask_at_s:
+                # A name may lead to several machines, so ask the one of this connection.
+                is_alive = self.is_alive(self._stream.socket.getpeername()[0])
+                with suppress(BlockingIOError):  # the answer may have come meanwhile
+                    return self._take(FIRST_READ_BYTES, AT_ONCE)
+                if not is_alive:
+                    raise self._broken("does not answer any more")
+                asked_at_s = time.monotonic()
+                continue
+            look_at_s = min(time.monotonic() + LOOK_S, ask_at_s if may_ask else patience.ends_at_s)
+            try:
+                return self._take(FIRST_READ_BYTES, look_at_s)
+            except BlockingIOError:
+                before, unacknowledged = unacknowledged, self._stream.unacknowledged_bytes()
+                patience.count(max(0, before - unacknowledged))
+                if patience.is_over:
+                    raise
 
     def _take(self, size: int, ends_at_s: float, *, expects_all: bool = False) -> bytes:
         received = self._stream.receive(size, ends_at_s, expects_all=expects_all)

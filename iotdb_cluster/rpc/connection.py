@@ -11,9 +11,17 @@ import structlog
 
 from iotdb_cluster.rpc.dialects import DialectDispatcher
 from iotdb_cluster.rpc.dispatch import Dispatcher
-from iotdb_cluster.rpc.frames import HEAD_BYTES, MessageRefused, Messages, TransportLimits, open_messages
+from iotdb_cluster.rpc.frames import (
+    HEAD_BYTES,
+    MessageRefused,
+    Messages,
+    MessageStalled,
+    TransportLimits,
+    open_messages,
+)
 from iotdb_cluster.rpc.handshake import Handshake
 from iotdb_cluster.rpc.other_clients import HTTP_REFUSAL, NOT_HTTP, is_http
+from iotdb_cluster.rpc.patience import Patience
 from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, Stream
 from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
 from iotdb_cluster.types.identity import Node
@@ -130,6 +138,10 @@ class Connection:
         while not self.closing:
             try:
                 message = messages.read()
+            except MessageStalled as stalled:
+                log.info("message_refused", peer=self.name, why=stalled.message)
+                self._refuse(messages, stalled.head, f"702 NO_LEADER: {stalled.message}; the call had no effect")
+                return
             except MessageRefused as refusal:
                 answer = self.dispatcher.refuse(refusal, self)
             else:
@@ -182,7 +194,7 @@ class Connection:
     def _send(self, prefix: bytes, message: bytes, *, is_last: bool) -> None:
         try:
             if rest := self._stream.begin_send(prefix, message):
-                self._stream.end_send(rest, time.monotonic() + self._limits.send_timeout_ms / 1000)
+                self._stream.end_send_patiently(rest, Patience(self._limits.send_timeout_ms / 1000))
         except BlockingIOError:
             log.info("caller_does_not_read", peer=self.name, timeout_ms=self._limits.send_timeout_ms)
             raise

@@ -1,10 +1,10 @@
 """Splits the bytes of a connection into messages, within limits of size and time."""
 
-import time
 from dataclasses import dataclass
 from math import inf
 
 from iotdb_cluster.errors import ClusterError, MalformedInput
+from iotdb_cluster.rpc.patience import Patience
 from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, LARGE_READ_BYTES, Stream
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.sizes import MIB
@@ -31,9 +31,9 @@ class TransportLimits:
     frame_max_bytes: int = 64 * MIB
     """Limit for calls and answers."""
     frame_timeout_ms: int = 20_000
-    """From the first to the last byte of a message. Between messages there is no limit."""
+    """How long a message that has begun may make no progress. Between messages there is no limit."""
     send_timeout_ms: int = 20_000
-    """How long a caller may take to read an answer."""
+    """How long a caller may make no progress in reading an answer."""
     refusal_max_count: int = 64
     """Connections above the limit that wait for their refusal. Further ones are closed at once."""
     refusal_timeout_ms: int = 5_000
@@ -58,6 +58,10 @@ class MessageRefused(ClusterError):
         self.head = head
 
 
+class MessageStalled(MessageRefused):
+    """The rest of a message has not come in time. That may be the fault of the link, so the caller should try again."""
+
+
 class FramedMessages:
     """Thrift's framed transport: each message follows its length, an i32."""
 
@@ -74,9 +78,8 @@ class FramedMessages:
         self._buffer = self._buffer or self._stream.receive(self._read_bytes, begins_by_s)
         if not self._buffer:
             return None
-        ends_at_s = time.monotonic() + self._timeout_s
-        if len(self._buffer) < 4 and not self._fill(4, ends_at_s):
-            raise MessageRefused(f"the length of a frame was cut off or took longer than {self._timeout_s} s")
+        if len(self._buffer) < 4 and not self._fill(4, patience := Patience(self._timeout_s)):
+            raise _incomplete("the length of a frame was cut off", b"", patience)
         buffer = self._buffer
         length = int.from_bytes(buffer[:4], "big", signed=True)
         end = 4 + length
@@ -89,26 +92,23 @@ class FramedMessages:
             return buffer[4:end]
         # Drop the length first: cutting it off later would copy the whole message.
         self._buffer = buffer[4:]
-        is_whole = self._fill(length, ends_at_s)
+        is_whole = self._fill(length, patience := Patience(self._timeout_s))
         message, self._buffer = self._buffer, b""
         if not is_whole:
-            raise MessageRefused(
-                f"a frame of {length} bytes was cut off after {len(message)} or took longer than {self._timeout_s} s",
-                message[:HEAD_BYTES],
-            )
+            raise _incomplete(f"a frame of {length} bytes was cut off after {len(message)}", message, patience)
         return message
 
     def prefix(self, message: bytes) -> bytes:
         return len(message).to_bytes(4, "big")
 
-    def _fill(self, length: int, ends_at_s: float) -> bool:
+    def _fill(self, length: int, patience: Patience) -> bool:
         """Receive until the buffer has `length` bytes. False if the other side ends or the time is over.
 
         Memory grows with received data, not with the announced length.
         """
         parts = [self._buffer]
         missing = length - len(self._buffer)
-        while missing > 0 and (part := _more(self._stream, missing, ends_at_s, expects_all=True)):
+        while missing > 0 and (part := _more(self._stream, missing, patience, expects_all=True)):
             parts.append(part)
             missing -= len(part)
         self._buffer = b"".join(parts)
@@ -116,7 +116,7 @@ class FramedMessages:
 
     def _refusal(self, length: int) -> MessageRefused:
         """Explain an invalid length. Wait briefly for the bytes that identify the call."""
-        self._fill(min(4 + length, HEAD_BYTES), time.monotonic() + HEAD_TIMEOUT_MS / 1000)
+        self._fill(min(4 + length, HEAD_BYTES), Patience(HEAD_TIMEOUT_MS / 1000))
         head = self._buffer[4 : 4 + HEAD_BYTES]
         if length <= 0:
             return MessageRefused(f"no frame has {length} bytes", head)
@@ -140,7 +140,7 @@ class PlainMessages:
             buffer += self._stream.receive(FIRST_READ_BYTES, begins_by_s)
         if not buffer:
             return None
-        ends_at_s = time.monotonic() + self._timeout_s
+        patience = Patience(self._timeout_s)
         while True:
             try:
                 length = self._scanner.scan(buffer)
@@ -151,13 +151,10 @@ class PlainMessages:
                 del buffer[:length]
                 return message
             received = _more(
-                self._stream, LARGE_READ_BYTES if len(buffer) > FIRST_READ_BYTES else FIRST_READ_BYTES, ends_at_s
+                self._stream, LARGE_READ_BYTES if len(buffer) > FIRST_READ_BYTES else FIRST_READ_BYTES, patience
             )
             if not received:
-                raise MessageRefused(
-                    f"a message was cut off after {len(buffer)} bytes or took longer than {self._timeout_s} s",
-                    bytes(buffer[:HEAD_BYTES]),
-                )
+                raise _incomplete(f"a message was cut off after {len(buffer)} bytes", buffer, patience)
             buffer += received
 
     def prefix(self, message: bytes) -> bytes:
@@ -168,12 +165,25 @@ Messages = FramedMessages | PlainMessages
 """`read` returns the next message, or None if the other side has ended. `prefix` is to be sent before a message."""
 
 
-def _more(stream: Stream, max_bytes: int, ends_at_s: float, *, expects_all: bool = False) -> bytes:
+def _more(stream: Stream, max_bytes: int, patience: Patience, *, expects_all: bool = False) -> bytes:
     """More bytes of a message. Empty if the other side ends or the time is over."""
-    try:
-        return stream.receive(min(max_bytes, LARGE_READ_BYTES), ends_at_s, expects_all=expects_all)
-    except BlockingIOError:
-        return b""
+    while True:
+        try:
+            received = stream.receive(min(max_bytes, LARGE_READ_BYTES), patience.ends_at_s, expects_all=expects_all)
+        except BlockingIOError:
+            # Timeouts are rounded down.
+            if patience.is_over:
+                return b""
+        else:
+            patience.count(len(received))
+            return received
+
+
+def _incomplete(what: str, begun: bytes | bytearray, patience: Patience) -> MessageRefused:
+    head = bytes(begun[:HEAD_BYTES])
+    if patience.is_over:
+        return MessageStalled(f"{what}: its next bytes took longer than {patience.timeout_s} s", head)
+    return MessageRefused(what, head)
 
 
 def open_messages(stream: Stream, first_bytes: bytes, limits: TransportLimits, wire_limits: Limits) -> Messages:

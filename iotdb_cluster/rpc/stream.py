@@ -3,15 +3,18 @@
 It also encrypts.
 """
 
+import fcntl
 import select
 import socket
 import ssl
 import struct
+import termios
 import time
 from contextlib import suppress
 from math import inf
 from typing import Any
 
+from iotdb_cluster.rpc.patience import Patience
 from iotdb_cluster.tls import ALERT, HANDSHAKE
 from iotdb_cluster.types.disk import Bytes
 
@@ -26,6 +29,9 @@ JOIN_BYTES = 64 * 1024
 
 AT_ONCE = 0.0
 """A deadline that is always over."""
+
+LOOK_S = 1.0
+"""A thread that waits for a slow transfer looks this often whether it has made progress."""
 
 RECORD_BYTES = 16 * 1024
 """The most that TLS puts into one record."""
@@ -114,6 +120,30 @@ class Stream:
         """Send what `begin_send` has left."""
         while rest:
             rest = rest[self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, ends_at_s)) :]
+
+    def end_send_patiently(self, rest: Bytes, patience: Patience) -> None:
+        """As `end_send`, but for as long as the other side keeps taking bytes.
+
+        The kernel wakes a sender only when much of its buffer is free, which can take a minute on a slow link. A new
+        call takes whatever is free.
+        """
+        while rest:
+            look_at_s = min(patience.ends_at_s, time.monotonic() + LOOK_S)
+            try:
+                sent = self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, look_at_s))
+            except BlockingIOError:
+                if patience.is_over:
+                    raise
+            else:
+                patience.count(sent)
+                rest = rest[sent:]
+
+    def unacknowledged_bytes(self) -> int:
+        """How much of what was sent has not reached the other machine yet. 0 if the system does not tell."""
+        try:
+            return int(struct.unpack("i", fcntl.ioctl(self.socket, termios.TIOCOUTQ, bytes(4)))[0])
+        except OSError:
+            return 0
 
     def linger(self, ends_at_s: float) -> None:
         """End this side, and discard what still comes. Closing a socket with unread bytes would discard our answer."""

@@ -20,6 +20,9 @@ class Connection:
     def __init__(self, address, timeout_ms):
         self.host = address[0]
 
+    def allow_progress_until(self, latest_s):
+        pass
+
     def close(self):
         pass
 

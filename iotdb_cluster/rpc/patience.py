@@ -1,0 +1,36 @@
+"""How long to wait for the other side of a connection, which may be slow without being gone."""
+
+from math import inf
+from time import monotonic
+
+PROGRESS_BYTES = 4 * 1024
+"""So many bytes count as progress. Otherwise a few bytes now and then could hold a connection and its memory."""
+
+
+class Patience:
+    """A timeout that begins again whenever the transfer makes progress.
+
+    So the size of a message and the speed of a link do not matter, and a side that has stopped is noticed as early as
+    with a fixed timeout. Progress never moves the end beyond `latest_s`. Times are those of `time.monotonic`.
+    """
+
+    __slots__ = ("_latest_s", "_moved_bytes", "ends_at_s", "progressed_at_s", "timeout_s")
+
+    def __init__(self, timeout_s: float, latest_s: float = inf) -> None:
+        self.timeout_s = timeout_s
+        self.progressed_at_s = monotonic()
+        self.ends_at_s = self.progressed_at_s + timeout_s
+        self._latest_s = latest_s
+        self._moved_bytes = 0
+
+    @property
+    def is_over(self) -> bool:
+        return monotonic() >= self.ends_at_s
+
+    def count(self, moved_bytes: int) -> None:
+        """Count bytes that the other side has taken or sent."""
+        self._moved_bytes += moved_bytes
+        if self._moved_bytes >= PROGRESS_BYTES:
+            self._moved_bytes = 0
+            self.progressed_at_s = monotonic()
+            self.ends_at_s = max(self.ends_at_s, min(self.progressed_at_s + self.timeout_s, self._latest_s))
