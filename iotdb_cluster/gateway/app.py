@@ -11,7 +11,7 @@ from iotdb_cluster.gateway.console.files import Console
 from iotdb_cluster.gateway.console.imports import Imports
 from iotdb_cluster.gateway.console.uploads import Uploads
 from iotdb_cluster.gateway.influx import calls as influx
-from iotdb_cluster.gateway.requests import Gateway, Handler
+from iotdb_cluster.gateway.requests import Gateway, Handler, without_login
 from iotdb_cluster.gateway.rest import calls as rest
 from iotdb_cluster.gateway.rest import grafana
 from iotdb_cluster.gateway.series_metrics import series_metrics
@@ -24,12 +24,12 @@ def application(gateway: Gateway) -> Starlette:
     collectors, uploads = influx.Collectors(), Uploads()
     with_errors_of_influx: dict[str, Handler] = {
         "GET /ping": influx.ping,
-        "GET /livez": watch.live,
-        "GET /livez/{check}": watch.live,
-        "GET /readyz": watch.ready,
-        "GET /readyz/{check}": watch.ready,
-        "GET /health": watch.health,
-        "GET /metrics": watch.metrics,
+        "GET /livez": without_login(watch.live),
+        "GET /livez/{check}": without_login(watch.live),
+        "GET /readyz": without_login(watch.ready),
+        "GET /readyz/{check}": without_login(watch.ready),
+        "GET /health": without_login(watch.health),
+        "GET /metrics": without_login(watch.metrics),
         "GET /metrics/series": series_metrics,
         "GET /settings": influx.settings,
         "POST /write": collectors.write_v1,

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from http import HTTPStatus
 from typing import TypeVar
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl
 
 import anyio
 import anyio.to_thread
@@ -22,6 +22,7 @@ from starlette.types import Receive, Scope, Send
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy, RequestError
+from iotdb_cluster.gateway.browsers import RESPONSE_HEADERS, Browser, Sender, browser_of
 from iotdb_cluster.gateway.login_queue import LoginQueue
 from iotdb_cluster.gateway.sessions import Account, PooledSession, Sessions
 from iotdb_cluster.gateway.settings import GatewaySettings
@@ -61,6 +62,8 @@ class Call:
     gateway: "Gateway"
     hold: Callable[[int], None]
     """Counts more bytes of bodies until the request ends; raises `Busy` if there is no room for them."""
+    browser: Browser | None = None
+    """None if a program has sent the request."""
 
     @cached_property
     def body(self) -> bytes:
@@ -91,9 +94,24 @@ class Call:
         """The login that the request contains; raises `HttpRefused` 401 if there is none."""
         headers = self.request.headers
         account = account_of(headers.get("authorization", ""), self.parameter("u"), self.parameter("p"))
-        if (account.user, account.password) == DEFAULT_LOGIN:
-            refuse_names_of_others(self.request)
+        if not headers.get("authorization", "").strip():
+            self.refuse_unknown_sender("a login in the URL")
+        # scrypt pads a password with zero bytes, so further ones give the same hash.
+        if (account.user, account.password.rstrip("\0")) == DEFAULT_LOGIN:
+            self.refuse_foreign_name("while root has its default password", "choose a password, or use the IP address")
         return account._replace(time_zone=headers.get("time-zone"))
+
+    def refuse_unknown_sender(self, what: str) -> None:
+        """Raise `HttpRefused` for a browser, unless it says that a page of this gateway has sent the request."""
+        if self.browser is not None and self.browser.sender is not Sender.OWN_PAGE:
+            text = f"browsers must not send {what}, because a page of another site could do the same"
+            raise HttpRefused(HTTPStatus.FORBIDDEN, f"{text}: use the console, or a program such as curl")
+
+    def refuse_foreign_name(self, when: str, remedy: str) -> None:
+        """Raise `HttpRefused` for a browser that has reached this gateway by a name that another site could own."""
+        if self.browser is not None and (name := self.browser.foreign_name):
+            text = f"{when}, browsers must not use the name {name}, which a page of another site could have"
+            raise HttpRefused(HTTPStatus.FORBIDDEN, f"{text}: {remedy}")
 
     @property
     def claimed_account(self) -> Account | None:
@@ -134,12 +152,23 @@ Handler = Callable[[Call], Response]
 AnswerError = Callable[[HttpRefused | RequestError], Response]
 
 
+def without_login(handler: Handler) -> Handler:
+    """Marks a route that tells anybody about the cluster. No password keeps the pages of other sites from it."""
+
+    def guarded(call: Call) -> Response:
+        call.refuse_foreign_name("for a route without a login", "use the IP address, or a program such as curl")
+        return handler(call)
+
+    return guarded
+
+
 class Gateway:
     """The sessions, limits and metrics that all requests share."""
 
     def __init__(self, settings: GatewaySettings) -> None:
         self.settings = settings
         self.sessions = Sessions(settings.nodes, settings.sessions_max_count, settings.key)
+        self._own_names = {name.lower() for name in (settings.host, *(host for host, _ in settings.nodes))}
         self._logins = LoginQueue(self.sessions.was_accepted)
         self.registry = CollectorRegistry()
         self._requests = Histogram(
@@ -171,9 +200,12 @@ class Gateway:
                 self._held_bytes += size
                 held += size
 
+        browser = browser_of(request.method, request.headers, self._own_names)
         try:
-            refuse_other_sites(request)
-            call = Call(request, await self._body(request, hold), self, hold)
+            if browser is not None and browser.sender is Sender.OTHER_PAGE:
+                text = f"requests from pages of other sites are refused (Origin: {request.headers.get('origin')})"
+                raise HttpRefused(HTTPStatus.FORBIDDEN, text)
+            call = Call(request, await self._body(request, hold), self, hold, browser)
             async with self._logins.turn(call.client, call.claimed_account):
                 response = await self.in_thread(partial(handler, call))
         except (HttpRefused, RequestError) as error:
@@ -191,6 +223,8 @@ class Gateway:
         self._requests.labels(path, str(response.status_code)).observe(time.perf_counter() - begun_at_s)
         if isinstance(response, ErrorResponse):
             self._refusals.labels(path, str(response.status_code)).inc()
+        if browser is not None:
+            response.headers.update(RESPONSE_HEADERS)
         return response
 
     async def in_thread(self, function: Callable[[], T]) -> T:
@@ -325,33 +359,3 @@ def _decoded(login: bytes) -> str:
         return login.decode()
     except UnicodeDecodeError:
         return login.decode("latin-1")
-
-
-def refuse_names_of_others(request: Request) -> None:
-    """Raise `HttpRefused` for a browser that reaches this gateway by a name that may belong to somebody else.
-
-    A page can make its own name point to this machine. Then the browser takes the gateway for a part of that site, and
-    the page could log in with a password that everybody knows.
-    """
-    name = request.url.hostname or ""
-    is_browser = not {"sec-fetch-site", "origin"}.isdisjoint(request.headers)
-    # Nobody can register names without a dot, and a number at the end makes an IP address.
-    last = name.rpartition(".")[2]
-    if is_browser and "." in name and not last.isdigit() and last not in ("localhost", "local"):
-        text = (
-            f"while root has its default password, browsers must not use the name {name}, which a page of another site"
-        )
-        raise HttpRefused(HTTPStatus.FORBIDDEN, f"{text} could have: choose a password, or use the IP address")
-
-
-def refuse_other_sites(request: Request) -> None:
-    """Raise `HttpRefused` for requests that a page of another site makes the user's browser send."""
-    headers = request.headers
-    fetched_from = headers.get("sec-fetch-site")
-    if fetched_from in ("same-origin", "none"):
-        return
-    origin = headers.get("origin")
-    # Behind a proxy, the origin is the proxy's name. The proxy passes it on in X-Forwarded-Host.
-    own_names = (headers.get("host"), headers.get("x-forwarded-host"))
-    if fetched_from is not None or (origin is not None and urlsplit(origin).netloc not in own_names):
-        raise HttpRefused(HTTPStatus.FORBIDDEN, f"requests from pages of other sites are refused (Origin: {origin})")

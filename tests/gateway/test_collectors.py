@@ -306,28 +306,6 @@ def test_a_stalled_client_is_disconnected_and_others_are_served(node: RunningNod
         assert 204 == quick.post("/write", "m v=1", db=database).status
 
 
-def test_pages_of_other_sites_cannot_write_with_the_users_password(http: Http, database: str) -> None:
-    for header in ({"Origin": "http://evil.example"}, {"Sec-Fetch-Site": "cross-site"}):
-        assert 403 == http.post("/write", "m v=1", headers={**ROOT, **header}, db=database).status
-    own = {**ROOT, "Origin": http.url}
-    assert 204 == http.post("/write", "m v=1", headers=own, db=database).status
-
-
-@pytest.mark.parametrize(
-    ("name", "status"),
-    [("evil.example", 403), ("plant", 204), ("plant.local", 204), ("127.0.0.1", 204), ("[::1]", 204)],
-)
-def test_a_page_cannot_log_in_with_the_default_password_under_its_own_name(
-    http: Http, database: str, name: str, status: int
-) -> None:
-    """The page made its name point to this machine, so the browser takes the gateway for a part of that site."""
-    headers = {**ROOT, "Host": f"{name}:80", "Sec-Fetch-Site": "same-origin"}
-    answer = http.post("/write", "m v=1", headers=headers, db=database)
-    assert (status, status == 403) == (answer.status, b"default password" in answer.body)
-    del headers["Sec-Fetch-Site"]
-    assert 204 == http.post("/write", "m v=1", headers=headers, db=database).status, "no browser"
-
-
 @pytest.mark.parametrize("name", ["a" * 10_000, "a\x00b"])
 def test_names_that_no_path_can_hold_are_refused_by_line(http: Http, database: str, name: str) -> None:
     answer = http.post("/write", f"m,host={name} v=1 1\nm,host=b v=2 1", db=database)

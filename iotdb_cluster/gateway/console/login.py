@@ -8,4 +8,7 @@ from iotdb_cluster.gateway.requests import Call
 
 def is_needed(call: Call) -> Response:
     """GET `/api/login`, without a login. If the console tried the default password instead, that would be a failure."""
+    if call.browser is not None and call.browser.foreign_name:
+        # The default password does not work under such a name, and the page may be that of another site.
+        return JSONResponse({"is_needed": True})
     return JSONResponse({"is_needed": not ask_has_default_password(call.gateway.settings.nodes)})

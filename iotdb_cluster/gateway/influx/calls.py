@@ -115,6 +115,8 @@ class Collectors:
 
     def query(self, call: Call) -> Response:
         """GET or POST `/query`: the statements in `q`, of the URL or of a form."""
+        # InfluxDB's clients change things with GET. A browser may add the login that a proxy has asked its user for.
+        call.refuse_unknown_sender("InfluxQL")
         with call.session() as session:
             text = call.parameter("q") or call.form.get("q", "")
             results = InfluxQL(session, call.parameter("db"), self._writer.paths).results(text)

@@ -1,0 +1,85 @@
+"""Recognises the requests of browsers, and tells whether a page of another site may be behind them.
+
+Such a page has two ways to the gateway. It can make the browser send a request, for example as an image or a form. Or
+it can let its own name point to this machine, so that the browser takes the gateway for a part of that site (DNS
+rebinding). Programs are never affected, so collectors and Grafana may use any name and any way to log in.
+"""
+
+import ipaddress
+import re
+from collections.abc import Collection, Mapping
+from enum import Enum, auto
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+RESPONSE_HEADERS = {
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "X-Frame-Options": "DENY",
+    "X-Content-Type-Options": "nosniff",
+}
+"""Without these, a page could embed a response, and learn its status from the events of the element."""
+
+_BROWSER_ENGINE = re.compile(r"(AppleWebKit|Gecko|Trident)/")
+_PRIVATE_DOMAINS = ("localhost", "local")
+
+
+class Sender(Enum):
+    OWN_PAGE = auto()
+    OTHER_PAGE = auto()
+    UNKNOWN = auto()
+    """A GET over plain HTTP names no sender. A typed address is not safe either, because its site may redirect here."""
+
+
+class Browser(NamedTuple):
+    sender: Sender
+    foreign_name: str | None
+    """The name by which the browser has reached the gateway, if another site could own it."""
+
+
+def browser_of(method: str, headers: Mapping[str, str], own_names: Collection[str]) -> Browser | None:
+    """None if a program has sent the request. `own_names` are the host names in the gateway's settings."""
+    if not _is_browser(method, headers):
+        return None
+    # A proxy passes its own name on in X-Forwarded-Host.
+    hosts = [host.strip() for header in ("host", "x-forwarded-host") for host in headers.get(header, "").split(",")]
+    names = [_name_in(host) for host in hosts if host]
+    foreign_name = next((name for name in names if name not in own_names and _can_be_registered(name)), None)
+    return Browser(_sender_of(headers, hosts), foreign_name)
+
+
+def _is_browser(method: str, headers: Mapping[str, str]) -> bool:
+    if "origin" in headers or "sec-fetch-site" in headers:
+        return True
+    # Browsers send Origin with all other methods. They send Sec-Fetch-Site only over HTTPS and to loopback.
+    if method not in ("GET", "HEAD"):
+        return False
+    if _BROWSER_ENGINE.search(headers.get("user-agent", "")):
+        return True
+    # Firefox lets a page replace User-Agent in requests to its own name, but no page can remove these two headers.
+    # Grafana's proxy passes on only the first. Node's `fetch` sends both, and Sec-Fetch-Mode, which no page can add.
+    keeps_alive = "keep-alive" in headers.get("connection", "").lower()
+    return "accept-language" in headers and keeps_alive and "sec-fetch-mode" not in headers
+
+
+def _sender_of(headers: Mapping[str, str], hosts: Collection[str]) -> Sender:
+    if (site := headers.get("sec-fetch-site")) is not None:
+        return {"same-origin": Sender.OWN_PAGE, "none": Sender.UNKNOWN}.get(site, Sender.OTHER_PAGE)
+    if (origin := headers.get("origin")) is None:
+        return Sender.UNKNOWN
+    host = origin.partition("://")[2]
+    return Sender.OWN_PAGE if host and host in hosts else Sender.OTHER_PAGE
+
+
+def _name_in(host: str) -> str:
+    try:
+        return urlsplit(f"//{host}").hostname or host
+    except ValueError:
+        return host
+
+
+def _can_be_registered(name: str) -> bool:
+    try:
+        ipaddress.ip_address(name)
+    except ValueError:
+        return "." in name and name.rpartition(".")[2] not in _PRIVATE_DOMAINS
+    return False
