@@ -415,6 +415,26 @@ struct OfferAnswer {
   2: required binary snapshot  // as from offerStore
 }
 
+// Something that went wrong in a job.
+struct JobIncident {
+  1: required string text
+  2: required i64 ageMs
+}
+
+// What a long-running client says of itself. A word has up to 32 lower-case letters, digits or underscores, and begins
+// with a letter. Texts are cut to 400 characters. An optional field that is absent keeps its value from the last report.
+struct JobStatus {
+  1: required string kind  // a word, such as mqtt
+  2: required string name  // up to 128 characters
+  3: required i64 intervalMs  // up to a day; the job is silent after three intervals without a report
+  4: required i32 state  // 0: working; 1: waiting; 2: stopped; 3: finished, so it is never silent
+  5: required string reason  // why it waits or has stopped; may be empty
+  6: required map<string, i64> counts  // by up to 16 words
+  7: optional i64 progress  // the time up to which its work is done, in the unit of the times of points
+  8: optional JobIncident lastFault  // it has cost no data
+  9: optional JobIncident lastDrop  // the job gave up data
+}
+
 // Served on the client port.
 service ClientExtension extends rpc.TSIService {
   // Lets a client that knows one client port find the cluster's other ports; needs a session.
@@ -435,6 +455,9 @@ service ClientExtension extends rpc.TSIService {
 
   // Adds a request of the session's user to SHOW REFUSED WRITES. A gateway names its client in `forwarded`, as at a login.
   void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded)
+
+  // From format 6 on: enters a job of the session's user in SHOW JOBS, or renews it. Needs no privilege.
+  rpc.TSStatus reportJob(1: i64 sessionId, 2: JobStatus status)
 
   // The tag keys that are known. With `keys`, the devices below the path get them first, unless there are as many.
   TagKeysAnswer tagKeys(1: i64 sessionId, 2: string path, 3: list<string> keys)

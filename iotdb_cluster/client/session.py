@@ -15,6 +15,7 @@ from numpy.typing import ArrayLike
 from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
 from iotdb_cluster.client.failover import Address, parse_address
+from iotdb_cluster.client.job_calls import report_job
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
 from iotdb_cluster.client.result import QueryHandle, Result
@@ -30,6 +31,7 @@ from iotdb_cluster.errors import WARNING, RemoteError, ValueRefused
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.dialect import DIALECT_VARIABLE, SqlDialect
+from iotdb_cluster.types.jobs import JobStatus
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -497,6 +499,13 @@ class Session:
     def report(self) -> Report:
         """The state of the node and its cluster, with the databases that the user may see."""
         return Report.from_json(self._call("report", lambda at: (at,), check_answer=lambda answer: None).json)
+
+    def report_job(self, status: JobStatus, *, within_ms: int | None = None) -> None:
+        """Enter or renew a job in the cluster's list. `client.jobs.JobReporter` calls this at the right times.
+
+        `within_ms` replaces `timeout_ms`. Raises `Unsupported` if the cluster is too old to have the list.
+        """
+        report_job(self._logins, status, within_ms)
 
     # -- inside --------------------------------------------------------------------------------------------------------
 

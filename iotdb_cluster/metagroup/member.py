@@ -213,6 +213,7 @@ _OWN_KINDS = frozenset(
         EntryKind.CONTINUOUS_QUERY,
         EntryKind.SPREAD,
         EntryKind.PURGE,
+        EntryKind.JOB,
     }
 )
 

@@ -13,6 +13,7 @@ from iotdb_cluster.metagroup.bootstrap import Bootstrap, read_precision
 from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries
 from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded, read_continuous_query_step
 from iotdb_cluster.metagroup.generations import Generations
+from iotdb_cluster.metagroup.jobs import Jobs
 from iotdb_cluster.metagroup.placement import encode_placement, read_placement
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
@@ -43,6 +44,7 @@ QUERY_UPKEEP_SECTION = "continuous query upkeep"
 EXPIRY_PAUSES_SECTION = "expiry pauses"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
+JOBS_SECTION = "jobs"
 
 _POSITION = struct.Struct(">qq")
 
@@ -86,6 +88,7 @@ def encode_state(state: MetaState) -> bytes:
         EXPIRY_PAUSES_SECTION: state.continuous_queries.encode_pauses(),
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
+        JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
         PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
     }
@@ -147,6 +150,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, backups=read_all(Backups.read, name, data))
     if name == GENERATIONS_SECTION:
         return replace(state, generations=read_all(Generations.read, name, data))
+    if name == JOBS_SECTION:
+        return replace(state, jobs=read_all(Jobs.read, name, data))
     if name == FORMAT_SECTION:
         number = read_all(PayloadReader.i32, name, data)
         if not FORMAT_2 < number <= NEWEST_FORMAT:

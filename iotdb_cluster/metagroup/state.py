@@ -47,6 +47,7 @@ from iotdb_cluster.metagroup.entries import (
     decode_change,
 )
 from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
+from iotdb_cluster.metagroup.jobs import JobDropped, JobReported, Jobs
 from iotdb_cluster.metagroup.moves import after_intent, after_progress
 from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
 from iotdb_cluster.metagroup.tag_keys import TagKeys
@@ -93,6 +94,7 @@ class MetaState:
     tag_keys: TagKeys = field(default_factory=TagKeys)
     backups: Backups = field(default_factory=Backups)
     generations: Generations = field(default_factory=Generations)
+    jobs: Jobs = field(default_factory=Jobs)
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
     applied: LogIndex = 0
@@ -299,6 +301,13 @@ class MetaState:
                 return replace(self, placement=self.placement.after_plan(number, wanted))
             case Purged():
                 return replace(self, generations=self.generations.after_report(change, roster.table))
+            case JobReported(user, identity):
+                self.require(Feature.JOBS)
+                if identity and not self.accounts.has_user(user, identity):
+                    raise MetadataRefused(f"the user {user} was dropped")
+                return replace(self, jobs=self.jobs.after_report(change))
+            case JobDropped(key):
+                return replace(self, jobs=self.jobs.without(key))
             case DatabasePlan(plan, generations):
                 return self._after_plan(plan, generations, index)
 

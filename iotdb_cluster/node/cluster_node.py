@@ -178,7 +178,8 @@ class ClusterNode:
 
     def parts(self) -> ClusterPorts:
         remote = RemoteFragments(self.peers)
-        node = NodeParts(self.context, self.cluster, self.groups, self.group_client, self.readers, remote)
+        time_ns = self._agreed_clock.estimate_ns
+        node = NodeParts(self.context, self.cluster, self.groups, self.group_client, self.readers, remote, time_ns)
         writes = Writes(self.context, self.cluster, self.group_client)
         reachability = self._control.reachability
         return ClusterPorts(

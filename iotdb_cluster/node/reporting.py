@@ -21,6 +21,7 @@ from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.node.job_reports import job_reports
 from iotdb_cluster.node.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.partition.moves import Decision, MoveRecord
 from iotdb_cluster.partition.placement import WEIGHED_BYTES
@@ -114,6 +115,7 @@ def node_report(
             *_ages(context, state, queries),
         ),
         continuous_queries=queries,
+        jobs=job_reports(state, agreed_time_ns),
     )
     return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
 

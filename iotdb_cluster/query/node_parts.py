@@ -34,6 +34,8 @@ class NodeParts:
     """The readers that other nodes have open on this one."""
     calls: FragmentCalls
     """Calls to other nodes for series and rows."""
+    agreed_time_ns: Callable[[], int]
+    """Estimates the time on which most nodes agree, while there are jobs or continuous queries."""
     caches: QueryCaches = field(default_factory=QueryCaches)
     refusals: RefusalLog = field(default_factory=RefusalLog)
 

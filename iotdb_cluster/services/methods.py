@@ -154,6 +154,7 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
         "hasDefaultPassword": Method(service.has_default_password, ANYONE),
         "insertBlocks": Method(recording(service.insert_blocks), SESSION, not_inserted),
         "reportRefusal": Method(service.report_refusal, SESSION),
+        "reportJob": Method(service.report_job, SESSION, status_of),
         "tagKeys": Method(service.tag_keys, SESSION, _in_answer(structs.TagKeysAnswer, found=[])),
         "claimTagKeys": Method(
             service.claim_tag_keys, SESSION, _in_answer(structs.ClaimedTagKeys, version=0, separatesPolicies=False)

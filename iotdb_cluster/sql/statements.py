@@ -246,6 +246,15 @@ class KillQueries(Statement):
 
 
 @dataclass(frozen=True, slots=True)
+class DropJob(Statement):
+    """DROP JOB. `user` is None without OF USER."""
+
+    kind: str
+    name: str
+    user: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class NoEffect(Statement):
     """SET SQL_DIALECT=TREE, or a statement about properties, labels or watermarks, which did nothing in 2020 either."""
 

@@ -42,6 +42,8 @@ class EntryKind(IntEnum):
     """Meta log: a database is spread, sizes, or a plan for moves. Data group's log: it adopts spread databases."""
     PURGE = 32
     """Meta log: a data group has deleted what it had of dropped databases."""
+    JOB = 40
+    """Meta log: a job has reported, or is removed from the list."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -69,6 +71,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.SPREAD: FORMAT_4,
     EntryKind.PURGE: FORMAT_5,
     EntryKind.TERM_START: FORMAT_5,
+    EntryKind.JOB: FORMAT_6,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

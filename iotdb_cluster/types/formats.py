@@ -73,6 +73,8 @@ class Feature(Enum):
 
     EXPIRY_PAUSES = FORMAT_6, "waits of an expiry that leave out the time without power"
 
+    JOBS = FORMAT_6, "reports of jobs"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

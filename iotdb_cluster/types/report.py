@@ -103,6 +103,29 @@ class QueryReport:
 
 
 @dataclass(frozen=True, slots=True)
+class JobReport:
+    """A job in the cluster's list, such as an MQTT subscriber."""
+
+    kind: str
+    name: str
+    state: str = "working"
+    """By its last report: `working`, `waiting`, `stopped` or `finished`."""
+    troubles: tuple[str, ...] = ()
+    """The values of `JobTrouble` that apply."""
+    report_age_s: int = 0
+    state_age_s: int = 0
+    lag_s: int | None = None
+    """How far its progress is behind the clock; None if it reports no progress."""
+    drop_age_s: int | None = None
+    """None unless it counts as dropping."""
+    reason: str = ""
+    last_drop: str = ""
+
+    def without_texts(self) -> "JobReport":
+        return dataclasses.replace(self, reason="", last_drop="")
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
 
@@ -217,6 +240,7 @@ class Report:
     foreign_members: dict[NodeId, str] = field(default_factory=dict)
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
     continuous_queries: tuple[QueryReport, ...] = ()
+    jobs: tuple[JobReport, ...] = ()
 
     @property
     def meta(self) -> GroupReport | None:
@@ -253,12 +277,13 @@ class Report:
         return self.bytes_on(node) / max(1, sum(self.group_bytes.values()))
 
     def seen(self, sees: Callable[[str], bool]) -> "Report":
-        """The report without the databases that a user may not see, and without the paths of continuous queries."""
+        """The report without the databases that a user may not see, and without the texts of queries and jobs."""
         names = ("storage_groups", "databases", "buckets")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
         # A message may name any series, also of a database that the user sees only in part.
         queries = tuple(query.without_paths() for query in self.continuous_queries)
-        return dataclasses.replace(self, **kept, continuous_queries=queries)
+        jobs = tuple(job.without_texts() for job in self.jobs)
+        return dataclasses.replace(self, **kept, continuous_queries=queries, jobs=jobs)
 
     def to_json(self) -> str:
         # `dataclasses.asdict` would copy every number first.

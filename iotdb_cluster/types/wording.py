@@ -18,6 +18,11 @@ def plural(count: int, noun: str) -> str:
     return noun if count == 1 else f"{noun}s"
 
 
+def printable(text: str) -> str:
+    """Escape control characters and undecodable bytes, which a terminal must not get."""
+    return text if text.isprintable() else "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+
+
 class _Unit(NamedTuple):
     length_ms: int
     name: str

@@ -177,6 +177,21 @@ class Introduction(_Struct):
     release: str | None = ...
     is_disk_low: bool | None = ...
 
+class JobIncident(_Struct):
+    text: str
+    ageMs: int
+
+class JobStatus(_Struct):
+    kind: str
+    name: str
+    intervalMs: int
+    state: int
+    reason: str
+    counts: dict[str, int]
+    progress: int | None = ...
+    lastFault: JobIncident | None = ...
+    lastDrop: JobIncident | None = ...
+
 class LastPointsRequest(_Struct):
     header: Node
     series: bytes

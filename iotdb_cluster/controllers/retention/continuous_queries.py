@@ -84,9 +84,10 @@ class ContinuousQueryController:
             return
         clock = self._context.clock
         begun_ms, has_worked = clock.now_ms(), False
-        if self._cluster.state.continuous_queries.queries:
-            # A node that leads nothing needs the time, too: it reports the lag of each query.
+        if self._cluster.state.continuous_queries.queries or self._cluster.state.jobs.jobs:
+            # A node that leads nothing needs the time, too: it reports the lag of each query, and silent jobs.
             await self._agreed_clock.refresh_if_old()
+        if self._cluster.state.continuous_queries.queries:
             await self._report_led_groups()
         meta = self._cluster.member
         if meta is not None and meta.raft.is_leader:

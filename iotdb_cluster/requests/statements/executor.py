@@ -18,6 +18,7 @@ from iotdb_cluster.query.show.schema import SchemaListing
 from iotdb_cluster.query.show.server import show_server
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.into.select_into import SelectInto
+from iotdb_cluster.requests.jobs import show_jobs
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
 from iotdb_cluster.requests.refusals import record_refusals, show_refused_writes
 from iotdb_cluster.requests.sessions import Session, Sessions
@@ -175,6 +176,8 @@ class Statements:
             return await show_losses(self._node, session, context.deadline)
         if statement.what == "refused writes":
             return await show_refused_writes(self._node, session)
+        if statement.what == "jobs":
+            return await show_jobs(self._node, session, context.deadline)
         if statement.what == "queries":
             return await self._running.answer(session)
         return await show_server(statement.what, self._node, session.rules.columns_of, session.user)

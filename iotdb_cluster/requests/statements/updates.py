@@ -9,6 +9,7 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.audit import audited_statement
+from iotdb_cluster.requests.jobs import drop_job
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.refusals import record_refusals
 from iotdb_cluster.requests.sessions import Session
@@ -35,6 +36,7 @@ _AUDITED = (
     | sql.DropDatabases
     | sql.SetTtl
     | sql.UnsetTtl
+    | sql.DropJob
     | ContinuousQueryChange
 )
 
@@ -129,6 +131,8 @@ class UpdateExecutor:
                 warning = warning_of_dropped_user(self._node.cluster.ready_state(), user)
                 await AccountStatements(self._node).carry_out(statement, update.deadline)
                 update.warn(warning)
+            case sql.DropJob():
+                await drop_job(self._node, self._session, statement, update.deadline)
             case sql.Flush(databases):
                 await self._databases.flush(databases)
             case sql.KillQueries(query_id):

@@ -25,12 +25,14 @@ from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.show.metadata import MetadataQueries
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_of_plans
+from iotdb_cluster.requests.jobs import record_report
 from iotdb_cluster.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP, Permissions
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.client_calls import ClientCalls, stored
 from iotdb_cluster.services.convert import ordinal, refused_rows, status, status_of
+from iotdb_cluster.services.jobs import job_status_of
 from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
 from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
@@ -257,6 +259,11 @@ class ClientService(ClientCalls[structs.TSStatus]):
     ) -> None:
         """Extension: a gateway adds a request to SHOW REFUSED WRITES."""
         self._clients.report_refusal(session, causes, forwarded)
+
+    async def report_job(self, session_id: int, sent: structs.JobStatus, session: Session) -> structs.TSStatus:
+        """Extension: a job enters or renews itself in the cluster's list."""
+        await record_report(self._node, session, job_status_of(sent))
+        return self._success
 
     async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
         """Delete points up to a time, included. Patterns without a match are ignored if others have one."""

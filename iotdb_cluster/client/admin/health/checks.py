@@ -13,7 +13,14 @@ To add one:
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from iotdb_cluster.client.admin.health import cluster_checks, group_checks, move_checks, node_checks, query_checks
+from iotdb_cluster.client.admin.health import (
+    cluster_checks,
+    group_checks,
+    job_checks,
+    move_checks,
+    node_checks,
+    query_checks,
+)
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
 from iotdb_cluster.client.admin.health.survey import Survey
 
@@ -54,6 +61,9 @@ CHECKS = (
     Check("query_failing", Severity.WARNING, query_checks.failing),
     Check("query_lagging", Severity.WARNING, query_checks.lagging),
     Check("expiry_waiting", Severity.WARNING, query_checks.expiry_waiting),
+    Check("job_silent", Severity.WARNING, job_checks.silent),
+    Check("job_waiting", Severity.WARNING, job_checks.waiting),
+    Check("job_dropping", Severity.WARNING, job_checks.dropping),
     Check("upgrade_incomplete", Severity.WARNING, cluster_checks.upgrade_incomplete),
     Check("node_joining_or_leaving", Severity.WARNING, node_checks.joining_or_leaving),
     Check("replica_copying", Severity.WARNING, group_checks.replica_copying),

@@ -21,7 +21,7 @@ class Problem:
     """Scripts and alerts rely on it, so it never changes."""
     severity: Severity
     subject: str
-    """`cluster`, `node ADDRESS`, `group NAME`, `move NUMBER` or `query NAME`.
+    """`cluster`, `node ADDRESS`, `group NAME`, `move NUMBER`, `query NAME` or `job KIND NAME`.
 
     It is a label of the metrics, which need no login.
     """

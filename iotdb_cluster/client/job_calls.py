@@ -1,0 +1,39 @@
+"""The call of the client port by which a job reports."""
+
+from iotdb_cluster.client.logins import Login, Logins
+from iotdb_cluster.client.statuses import check
+from iotdb_cluster.errors import RemoteError, RequestError, StatusCode, Unsupported
+from iotdb_cluster.types.jobs import Incident, JobStatus
+from iotdb_cluster.wire import structs
+from iotdb_cluster.wire.codec import ApplicationError
+
+
+def report_job(logins: Logins, status: JobStatus, within_ms: int | None) -> None:
+    """Raises `Unsupported` if the node, or the format of its cluster, is too old."""
+    safe = status.with_safe_texts()
+    sent = structs.JobStatus(
+        kind=safe.kind,
+        name=safe.name,
+        intervalMs=safe.interval_ms,
+        state=int(safe.state),
+        reason=safe.reason,
+        counts=dict(safe.counts),
+        progress=safe.progress,
+        lastFault=_struct_of(safe.last_fault),
+        lastDrop=_struct_of(safe.last_drop),
+    )
+
+    def attempt(login: Login, timeout_ms: int) -> None:
+        check(login.client.call("reportJob", (login.session_id, sent), timeout_ms))
+
+    try:
+        logins.failover_for().run(attempt, repeatable=True, timeout_ms=within_ms)
+    except RequestError as error:
+        is_unknown = isinstance(error, RemoteError) and error.type == ApplicationError.UNKNOWN_METHOD
+        if is_unknown or error.code == StatusCode.UNSUPPORTED_OPERATION:
+            raise Unsupported("the cluster lists no jobs until all its nodes have release 0.5.0 or later") from error
+        raise
+
+
+def _struct_of(incident: Incident | None) -> structs.JobIncident | None:
+    return None if incident is None else structs.JobIncident(text=incident.text, ageMs=incident.age_ms)

@@ -1,0 +1,161 @@
+"""Lets a long-running program report to the cluster's list of jobs (docs/operate.md, "Jobs")."""
+
+import time
+from collections.abc import Callable, Mapping
+from hashlib import blake2b
+from typing import NamedTuple
+
+import structlog
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError, Unsupported
+from iotdb_cluster.types.jobs import NAME_MAX_CHARACTERS, Incident, JobState, JobStatus
+from iotdb_cluster.types.wording import printable
+
+log = structlog.get_logger()
+
+INTERVAL_S = 60.0
+SOON_S = 5.0
+"""News is reported after so long. So a wait that an election causes usually ends before it becomes a warning."""
+RETRY_S = 15.0
+TIMEOUT_MS = 5_000
+
+
+class _Noted(NamedTuple):
+    text: str
+    at_s: float
+
+
+class JobReporter:
+    """Collects what a job has to tell, and sends it about once a minute. For the thread that uses `session`.
+
+    ```
+    reporter = JobReporter(session, "mqtt", client_id)
+    while not is_stopped():
+        reporter.report_if_due()       # in every loop that may take long, also in one that waits
+        ...
+        reporter.note_waiting(reason)  # or note_working()
+        reporter.note_drop("topic a/b: not JSON")
+        reporter.counts = {"messages": 120, "bad_messages": 1}
+    reporter.report_stop()
+    ```
+
+    It has no thread, so a job that hangs becomes silent. Only the `report_` methods call the cluster, each for at most
+    `timeout_ms`. They raise no `RequestError`: a job goes on if the cluster is away, is too old to have the list, or
+    refuses the report. The cause is logged once, and later reports try again.
+
+    - `kind` is a lower-case word. `name` is any string; a long one is shortened. The user, the kind and the name
+      identify the job.
+    - Texts may come from anywhere. They are cut and escaped.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        kind: str,
+        name: str,
+        *,
+        interval_s: float = INTERVAL_S,
+        timeout_ms: int = TIMEOUT_MS,
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self.counts: Mapping[str, int] = {}
+        """Up to 16 numbers with lower-case words as names. SHOW JOBS lists them."""
+        self.progress: int | None = None
+        """The time up to which the work is done, in the cluster's unit. None keeps the one that the cluster has."""
+        self._session = session
+        self._kind = kind
+        self._name = _short_name(name)
+        self._interval_s = interval_s
+        self._timeout_ms = timeout_ms
+        self._now_s = now_s
+        self._state = JobState.WORKING
+        self._reason = ""
+        self._last_fault: _Noted | None = None
+        self._last_drop: _Noted | None = None
+        self._due_at_s = now_s()
+        self._logged_failure: type[RequestError] | None = None
+
+    def note_working(self) -> None:
+        """The job does its work, or has nothing to do. It begins in this state."""
+        self._enter(JobState.WORKING, "")
+
+    def note_waiting(self, reason: str) -> None:
+        """The job cannot go on for now. The cluster warns until `note_working`."""
+        self._enter(JobState.WAITING, reason)
+
+    def note_fault(self, text: str) -> None:
+        """Something went wrong, but has cost no data. SHOW JOBS has the last one, and nothing warns."""
+        self._last_fault = _Noted(text, self._now_s())
+
+    def note_drop(self, text: str) -> None:
+        """The job has given up data, such as a bad message. The cluster warns for an hour."""
+        if self._last_drop is None or self._now_s() - self._last_drop.at_s > self._interval_s:
+            self._hasten()
+        self._last_drop = _Noted(text, self._now_s())
+
+    def report_if_due(self) -> None:
+        """The first call reports at once. It costs next to nothing while no report is due."""
+        if self._now_s() >= self._due_at_s:
+            self.report_now()
+
+    def report_now(self) -> bool:
+        """True if the cluster has recorded the report."""
+        try:
+            self._session.report_job(self._status(), within_ms=self._timeout_ms)
+        except RequestError as error:
+            is_too_old = isinstance(error, Unsupported)
+            self._due_at_s = self._now_s() + (self._interval_s if is_too_old else min(RETRY_S, self._interval_s))
+            if type(error) is not self._logged_failure:
+                self._logged_failure = type(error)
+                say = log.info if is_too_old else log.warning
+                say("job_not_reported", kind=self._kind, name=self._name, reason=error.message)
+            return False
+        self._due_at_s = self._now_s() + self._interval_s
+        self._logged_failure = None
+        return True
+
+    def report_stop(self, reason: str = "") -> None:
+        """The job exits, but should run again. The cluster warns unless it is back within three intervals."""
+        self._enter(JobState.STOPPED, reason)
+        self.report_now()
+
+    def report_finish(self) -> None:
+        """The job exits because all of its work is done. It stays in the list, and is not missed."""
+        self._enter(JobState.FINISHED, "")
+        self.report_now()
+
+    def _enter(self, state: JobState, reason: str) -> None:
+        if state is not self._state:
+            self._hasten()
+        self._state, self._reason = state, reason
+
+    def _hasten(self) -> None:
+        # While reports fail, each attempt may hold up the job for its whole timeout.
+        if self._logged_failure is None:
+            self._due_at_s = min(self._due_at_s, self._now_s() + SOON_S)
+
+    def _status(self) -> JobStatus:
+        def incident_of(noted: _Noted | None) -> Incident | None:
+            return None if noted is None else Incident(noted.text, round((self._now_s() - noted.at_s) * 1_000))
+
+        return JobStatus(
+            kind=self._kind,
+            name=self._name,
+            interval_ms=round(self._interval_s * 1_000),
+            state=self._state,
+            reason=self._reason,
+            progress=self.progress,
+            counts=tuple(self.counts.items()),
+            last_fault=incident_of(self._last_fault),
+            last_drop=incident_of(self._last_drop),
+        )
+
+
+def _short_name(name: str) -> str:
+    """Long names that begin alike stay different."""
+    shown = printable(name)
+    if len(shown) <= NAME_MAX_CHARACTERS:
+        return shown
+    suffix = "~" + blake2b(shown.encode(), digest_size=4).hexdigest()
+    return shown[: NAME_MAX_CHARACTERS - len(suffix)] + suffix
