@@ -1,6 +1,6 @@
 """One member of one Raft group: `step(event)` returns effects and performs none."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import assert_never
 
 from iotdb_cluster.raft.effects import Effect, Refusal, Refused, Reply, Role, RoleChanged, Send
@@ -44,6 +44,7 @@ from iotdb_cluster.raft.state import Draw, GroupState
 from iotdb_cluster.raft.succession import Offer
 from iotdb_cluster.raft.view import RaftView
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
+from iotdb_cluster.types.links import Reluctance
 from iotdb_cluster.types.membership import Membership
 
 
@@ -89,6 +90,7 @@ class Raft(RaftView):
         self._is_stopping = False
         self._announced: tuple[Role, Term, NodeId | None] = (Role.FOLLOWER, self.term, None)
         self._election_deadline_ms = 0
+        self._has_let_others_go_first = False
         self._reset_election_timer()
 
     def begin_log_checks(self) -> None:
@@ -100,6 +102,10 @@ class Raft(RaftView):
     def set_needs_every_node(self, is_needed: bool) -> None:
         """While other groups need every node, a voter that has lost entries gets them again instead of stopping."""
         self._state.needs_every_node = is_needed
+
+    def set_reluctant(self, nodes: Mapping[NodeId, Reluctance]) -> None:
+        """These nodes campaign later than others, and a leader that must go asks them last."""
+        self._state.reluctant = nodes
 
     def step(self, event: Event, now_ms: int) -> list[Effect]:
         """Process one event and return its effects, in order."""
@@ -250,15 +256,27 @@ class Raft(RaftView):
         state = self._state
         low, high = state.settings.election_timeout_min_ms, state.settings.election_timeout_max_ms
         self._election_deadline_ms = state.now_ms + state.draw(low, high)
+        self._has_let_others_go_first = False
 
     def _tick(self) -> None:
         if self._leadership is not None:
             self._leadership.tick()
         elif self._state.now_ms >= self._election_deadline_ms:
             self._become_follower(None)
+            if self._should_let_others_go_first():
+                self._has_let_others_go_first = True
+                self._election_deadline_ms = self._state.now_ms + self._state.settings.election_timeout_max_ms
+                return
             self._reset_election_timer()
             if self._state.may_campaign and not self._is_stopping:
                 self._ask_for_votes(pre=True)
+
+    def _should_let_others_go_first(self) -> bool:
+        """A reluctant member waits one more timeout before each campaign. It may be the only one that can win."""
+        state = self._state
+        if state.me not in state.reluctant or self._has_let_others_go_first or state.membership is None:
+            return False
+        return any(state.reluctance_of(voter) < state.reluctance_of(state.me) for voter in state.membership.all_voters)
 
     def _ask_for_votes(self, *, pre: bool, handover: bool = False) -> None:
         """Ask all voters. A real campaign (not `pre`) first begins a new term and votes for itself."""

@@ -1,6 +1,6 @@
 """The state of a member that does not depend on its role, and the effects of the current step."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from iotdb_cluster.errors import EntriesContradicted, LogDiverged
 from iotdb_cluster.raft.effects import Committed, Effect, Role, SaveEntries, SaveHardState, SaveSnapshotPoint
@@ -11,6 +11,7 @@ from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftMark, LogIndex, NodeId, Term
+from iotdb_cluster.types.links import Reluctance
 from iotdb_cluster.types.membership import Membership
 
 Draw = Callable[[int, int], int]
@@ -54,6 +55,8 @@ class GroupState:
         """True once the cluster's format allows `LogCheck`, DIVERGED and TERM_START."""
         self.needs_every_node = False
         """True if other groups would lose their majority for good if the node of a voter stopped."""
+        self.reluctant: Mapping[NodeId, Reluctance] = {}
+        """The nodes that should leave the leading to others, maybe including this one. Safety never depends on it."""
         self.leader_history: History = ()
         """From the last `LogCheck`. A snapshot does not carry the history of its entries."""
         self.peer_records: dict[NodeId, PeerRecord] = {}
@@ -69,6 +72,9 @@ class GroupState:
     @property
     def term(self) -> Term:
         return self.hard_state.term
+
+    def reluctance_of(self, node: NodeId) -> Reluctance:
+        return self.reluctant.get(node, Reluctance.NONE)
 
     @property
     def kept_index(self) -> LogIndex:

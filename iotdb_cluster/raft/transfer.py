@@ -144,12 +144,12 @@ class LeadershipTransfer:
         """The successor of a leader that must go, and whether it may decline.
 
         It may if there is time, and another follower that may be level. A leader whose meta log lags serves better than
-        no leader for an election timeout.
+        no leader for an election timeout. While there is time, it also waits for the log of a follower that is willing.
         """
         available = [peer for peer in self._live_successors() if peer not in unavailable]
         preferred = [peer for peer in available if not self._is_behind(peer)]
         if preferred and self._state.now_ms < insists_at_ms:
-            return self._best_of(preferred), len(preferred) > 1
+            return self._best_of(self._most_willing(preferred)), len(preferred) > 1
         return self._best_of(available), False
 
     def answered(self, message: TimeoutNow, answer: HeartbeatAnswer) -> None:
@@ -224,8 +224,17 @@ class LeadershipTransfer:
             if self._progress[peer].last_contact_ms > heard_after and not self._progress[peer].has_regressed
         ]
 
+    def _most_willing(self, peers: list[NodeId]) -> list[NodeId]:
+        least = min(map(self._state.reluctance_of, peers))
+        return [peer for peer in peers if self._state.reluctance_of(peer) == least]
+
     def _best_of(self, peers: Iterable[NodeId]) -> NodeId | None:
-        """The peer with the longest log. Among equals, one that is not known to be behind, then the lowest number."""
-        return max(
-            peers, key=lambda peer: (self._progress[peer].match_index, not self._is_behind(peer), -peer), default=None
-        )
+        """The peer with the longest log.
+
+        Among equals, it is one that is not known to be behind, then the most willing one, then the lowest number.
+        """
+
+        def merits(peer: NodeId) -> tuple[int, ...]:
+            return self._progress[peer].match_index, not self._is_behind(peer), -self._state.reluctance_of(peer), -peer
+
+        return max(peers, key=merits, default=None)

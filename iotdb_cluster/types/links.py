@@ -1,8 +1,29 @@
 """What a node tells the others about its connections, and about its disk."""
 
 from dataclasses import dataclass
+from enum import IntEnum
 
 from iotdb_cluster.types.identity import NodeId
+
+
+class Reluctance(IntEnum):
+    """Why a node should leave the leading to others. A group prefers the member with the lowest value."""
+
+    NONE = 0
+    AVOIDS_LEADING = 1
+    SLOW_DISK = 2
+
+
+@dataclass(frozen=True, slots=True)
+class DiskSpeed:
+    """How long the syncs of a node's log have taken lately."""
+
+    usual_ms: int | None = None
+    """None if the node has not synced lately."""
+    stall_ms: int = 0
+    """A duration that its syncs have reached more than once in the last minutes."""
+    is_in_doubt: bool = False
+    """The node needs figures to compare with, so idle nodes test their disks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,3 +35,7 @@ class Links:
     should_lead: bool = True
     spare_mb: int | None = None
     """Its free disk beyond twice `disk_reserve_mb`; negative if it has less. None before `Feature.AUTO_GROUPS`."""
+    reluctance: Reluctance = Reluctance.NONE
+    """Before `Feature.RELUCTANT_NODES`, a reluctant node clears `should_lead` instead."""
+    disk_speed: DiskSpeed | None = None
+    """None before `Feature.RELUCTANT_NODES`."""
