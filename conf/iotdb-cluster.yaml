@@ -22,6 +22,9 @@ rpc_port: 6667
 # The address to listen on; 0.0.0.0 or :: for all interfaces. Empty: local_ip.
 bind_address: ""
 
+# This node votes and stores data, but leads a group only when no other member can. For a small machine.
+avoid_leading: false
+
 # ---- The cluster. Use the same values on all of its nodes.
 
 # The first nodes, as ip:meta_port:data_port, separated by commas. Use the same list on all of them, and

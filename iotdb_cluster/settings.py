@@ -190,6 +190,9 @@ class Settings:
     bind_address: str = ADDRESS.setting(
         "", "The address to listen on; 0.0.0.0 or :: for all interfaces. Empty: local_ip.", _bindable
     )
+    avoid_leading: bool = ADDRESS.setting(
+        False, "This node votes and stores data, but leads a group only when no other member can. For a small machine."
+    )
     seed_nodes: str = CLUSTER.setting(
         "127.0.0.1:9003:40010,127.0.0.1:9004:40011,127.0.0.1:9005:40012",
         "The first nodes, as ip:meta_port:data_port, separated by commas. Use the same list on all of them, and "

@@ -78,12 +78,21 @@ struct ProposeAnswer {
   5: optional map<i32, i32> error_kinds  // since format 5: by the position of a plan, the kind of its error if it has one
 }
 
+// How long the syncs of a node's log have taken lately.
+struct DiskSpeed {
+  1: optional i64 usual_ms  // unset if it has not synced lately
+  2: required i64 stall_ms  // reached more than once in the last minutes
+  3: required bool is_in_doubt  // it needs figures to compare with, so idle nodes test their disks
+}
+
 // Which nodes answered a node's last probe, by identifier.
 struct Links {
   1: required list<i32> answering
   2: required list<i32> silent
-  3: required bool should_lead  // false while it is partly cut off, and for a while after that
+  3: required bool should_lead  // false while it is partly cut off, and for a while after that or after its disk has stalled
   4: optional i64 spare_mb      // format 5: its free disk beyond twice disk_reserve_mb
+  5: optional i32 reluctance    // format 6: 1 with the setting avoid_leading, 2 with a slow disk
+  6: optional DiskSpeed disk_speed  // format 6
 }
 
 struct ReadIndexAnswer {

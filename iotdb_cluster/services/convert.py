@@ -26,7 +26,7 @@ from iotdb_cluster.rpc.nodes import node_struct
 from iotdb_cluster.rpc.transport import Invocation
 from iotdb_cluster.types.history import CommittedHistory, decode_history, encode_history
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
-from iotdb_cluster.types.links import Links
+from iotdb_cluster.types.links import DiskSpeed, Links, Reluctance
 from iotdb_cluster.wire import structs
 
 E = TypeVar("E", bound=IntEnum)
@@ -246,9 +246,19 @@ def links_struct(links: Links) -> structs.Links:
         silent=sorted(links.silent),
         should_lead=links.should_lead,
         spare_mb=links.spare_mb,
+        reluctance=int(links.reluctance) or None,
+        disk_speed=None if links.disk_speed is None else _disk_speed_struct(links.disk_speed),
     )
+
+
+def _disk_speed_struct(speed: DiskSpeed) -> structs.DiskSpeed:
+    return structs.DiskSpeed(usual_ms=speed.usual_ms, stall_ms=speed.stall_ms, is_in_doubt=speed.is_in_doubt)
 
 
 def links_of(links: structs.Links) -> Links:
     answering, silent = frozenset(map(NodeId, links.answering)), frozenset(map(NodeId, links.silent))
-    return Links(answering, silent, links.should_lead, links.spare_mb)
+    # A reason that this release does not know counts as the strongest one.
+    reluctance = next((each for each in Reluctance if each == (links.reluctance or 0)), max(Reluctance))
+    told = links.disk_speed
+    speed = None if told is None else DiskSpeed(told.usual_ms, told.stall_ms, told.is_in_doubt)
+    return Links(answering, silent, links.should_lead, links.spare_mb, reluctance, speed)

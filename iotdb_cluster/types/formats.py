@@ -75,6 +75,8 @@ class Feature(Enum):
 
     JOBS = FORMAT_6, "reports of jobs"
 
+    RELUCTANT_NODES = FORMAT_6, "probes that tell the speed of a disk, and why a node should not lead"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -53,6 +53,11 @@ class DevicesAnswer(_Struct):
     status: TSStatus
     devices: bytes | None = ...
 
+class DiskSpeed(_Struct):
+    usual_ms: int | None = ...
+    stall_ms: int
+    is_in_doubt: bool
+
 class ElectionRequest(_Struct):
     term: int
     lastLogTerm: int
@@ -205,6 +210,8 @@ class Links(_Struct):
     silent: Sequence[int]
     should_lead: bool
     spare_mb: int | None = ...
+    reluctance: int | None = ...
+    disk_speed: DiskSpeed | None = ...
 
 class Node(_Struct):
     ip: str
