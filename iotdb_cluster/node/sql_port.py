@@ -1,6 +1,7 @@
 """The PostgreSQL port of a node. The node only listens; a process of its own accepts and serves the connections.
 
-That process starts with the first connection, so a node that nobody queries this way loads no SQL engine.
+That process starts with the first connection, so a node that nobody queries this way loads no SQL engine. It
+exits when it has had no connection for some time. The port stays open, so no connection is lost.
 """
 
 import json
@@ -19,7 +20,7 @@ from iotdb_cluster.node.supervisor import Launch, Supervisor
 from iotdb_cluster.rpc.listener import listen
 from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE, SPILL_DIRECTORY
+from iotdb_cluster.types.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 
 log = structlog.get_logger()
 
@@ -69,6 +70,9 @@ class SqlPortSupervisor(Supervisor):
         log.info("standard_sql_serves", port=self._settings.pg_port, confinement=line)
 
     def _on_exit(self, status: int, *, has_served: bool) -> None:
+        if has_served and status == EXIT_IDLE:
+            log.info("standard_sql_idle", port=self._settings.pg_port)
+            return
         log.warning("standard_sql_ended", exit_status=status, port=self._settings.pg_port, log=str(self._log_path))
         if not has_served:
             self._close_waiting_connections()

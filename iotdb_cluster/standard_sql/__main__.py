@@ -13,9 +13,17 @@ from pathlib import Path
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.open_files import allow_open_files
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.standard_sql.confinement import NETWORK_VERSION, Rights, confine, landlock_version, library_paths
+from iotdb_cluster.standard_sql.confinement import (
+    NETWORK_VERSION,
+    Rights,
+    confine,
+    landlock_version,
+    library_paths,
+    pin,
+)
+from iotdb_cluster.standard_sql.node_address import NodeAddress
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
-from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE, SPILL_DIRECTORY
+from iotdb_cluster.types.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 
 NICENESS = 5
 """When CPU time is short, the node's writes go first."""
@@ -35,17 +43,20 @@ def main() -> None:
     spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
     spill_directory.mkdir(mode=0o700, exist_ok=True)
 
-    version = landlock_version()
+    node, version = NodeAddress.look_up(settings), landlock_version()
     readable = (*library_paths(), Path("/proc/self/statm"), *_certificate_directories(settings))
-    confine(Rights(readable, (spill_directory,), settings.local_client_port), version)
+    pin(readable)
+    confine(Rights(readable, (spill_directory,), node.port), version)
 
     # These libraries start threads when they load. Only threads that start after `confine` are confined.
     from iotdb_cluster.standard_sql.protocol.server import SqlServer
 
-    server = SqlServer(settings, listener, key=os.environ.get(GATEWAY_KEY_VARIABLE, ""), landlock_version=version)
+    server = SqlServer(settings, listener, node, key=os.environ.get(GATEWAY_KEY_VARIABLE, ""), landlock_version=version)
     threading.Thread(target=_exit_at_end_of_input, daemon=True).start()
     print("files and network" if version >= NETWORK_VERSION else "files" if version else "none", flush=True)
     server.run()
+    # The port is idle. A connection that has arrived meanwhile waits in the node's socket for the next process.
+    os._exit(EXIT_IDLE)
 
 
 def _certificate_directories(settings: Settings) -> set[Path]:

@@ -10,7 +10,7 @@ import os
 import struct
 import sys
 import zoneinfo
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,21 +25,21 @@ _SET_NO_NEW_PRIVILEGES = 38
 _WRITE_FILE, _READ_FILE, _READ_DIRECTORY = 1 << 1, 1 << 2, 1 << 3
 _REMOVE_DIRECTORY, _REMOVE_FILE, _MAKE_DIRECTORY, _MAKE_FILE = 1 << 4, 1 << 5, 1 << 7, 1 << 8
 _TRUNCATE = 1 << 14
-_BIND, _CONNECT = 1 << 0, 1 << 1
+_CONNECT_TCP = 1 << 1
 _ABSTRACT_SOCKETS, _SIGNALS = 1 << 0, 1 << 1
 
 _READ = _READ_FILE | _READ_DIRECTORY
 _READ_AND_WRITE = _READ | _WRITE_FILE | _TRUNCATE | _MAKE_FILE | _REMOVE_FILE | _MAKE_DIRECTORY | _REMOVE_DIRECTORY
 
-_FILE_RIGHT_COUNTS = {1: 13, 2: 14, 3: 15, 5: 16}
-"""How many rights for files the kernel knows, from each version of Landlock on."""
+_FILE_RIGHT_COUNTS = {1: 13, 2: 14, 3: 15, 5: 16, 9: 17}
+"""How many rights for files the kernel knows, from each version of Landlock on. The last is that for Unix sockets."""
 NETWORK_VERSION = 4
+_NETWORK_RIGHT_COUNTS = {1: 0, NETWORK_VERSION: 2, 10: 4}
+"""The same for the network: to bind and to connect, first with TCP and then with UDP."""
 _SCOPES_VERSION = 6
 
 _SYSTEM_PATHS = (
     *("/lib", "/lib64", "/usr/lib", "/usr/lib64", "/usr/local/lib", "/etc/ld.so.cache", "/etc/localtime"),
-    # The node's address may be a host name.
-    *("/etc/hosts", "/etc/host.conf", "/etc/resolv.conf", "/etc/nsswitch.conf", "/etc/gai.conf"),
     # The libraries look up the number of CPUs and the size of memory.
     *("/proc/self/cgroup", "/proc/cpuinfo", "/proc/meminfo", "/sys/fs/cgroup", "/sys/devices/system/cpu"),
     "/dev/urandom",
@@ -70,8 +70,7 @@ def confine(rights: Rights, version: int) -> None:
     """Confine the calling thread for good, as far as this version of Landlock can. Raises `OSError`."""
     if not version:
         return
-    known = (1 << max(count for since, count in _FILE_RIGHT_COUNTS.items() if since <= version)) - 1
-    network = _BIND | _CONNECT if version >= NETWORK_VERSION else 0
+    known, network = _known_rights(_FILE_RIGHT_COUNTS, version), _known_rights(_NETWORK_RIGHT_COUNTS, version)
     scopes = _ABSTRACT_SOCKETS | _SIGNALS if version >= _SCOPES_VERSION else 0
     # An older kernel accepts the longer structure as long as the fields that it does not know are zero.
     restricted = struct.pack("=QQQ", known, network, scopes)
@@ -81,9 +80,19 @@ def confine(rights: Rights, version: int) -> None:
         _allow_paths(ruleset, rights.readable, _READ)
         _allow_paths(ruleset, rights.writable, _READ_AND_WRITE & known)
         if network:
-            _system_call(_ADD_RULE, ruleset, _PORT_RULE, struct.pack("=QQ", _CONNECT, rights.port), 0)
+            _system_call(_ADD_RULE, ruleset, _PORT_RULE, struct.pack("=QQ", _CONNECT_TCP, rights.port), 0)
         _call("prctl", _SET_NO_NEW_PRIVILEGES, 1, 0, 0, 0)
         _system_call(_RESTRICT_SELF, ruleset, 0)
+
+
+def pin(paths: Iterable[Path]) -> None:
+    """Keep the rights for these paths valid for as long as the process runs.
+
+    A right belongs to an inode. The kernel drops unused entries of `/proc` when it needs memory, and later makes new
+    inodes for them. It never drops an entry that is open, so these descriptors are not closed.
+    """
+    for path in filter(os.path.exists, paths):
+        os.open(path, os.O_PATH | os.O_CLOEXEC)
 
 
 def library_paths() -> tuple[Path, ...]:
@@ -94,6 +103,10 @@ def library_paths() -> tuple[Path, ...]:
     installed = [path for path in searched if path != Path.cwd() and not (path / "pyproject.toml").exists()]
     interpreter = Path(sys.base_prefix, "lib")
     return (*installed, interpreter, package, package.parent / "thrift", *map(Path, (*zoneinfo.TZPATH, *_SYSTEM_PATHS)))
+
+
+def _known_rights(counts: Mapping[int, int], version: int) -> int:
+    return (1 << max(count for since, count in counts.items() if since <= version)) - 1
 
 
 def _allow_paths(ruleset: int, paths: Iterable[Path], access: int) -> None:

@@ -6,5 +6,8 @@ SETTINGS_VARIABLE = "IOTDB_STANDARD_SQL_SETTINGS"
 SPILL_DIRECTORY = "standard_sql"
 """In the data directory. Queries that exceed their memory write temporary files there."""
 
+EXIT_IDLE = 0
+"""The exit status of a process that has had no connection for some minutes. That is no failure."""
+
 ARROW_OPTION = "iotdb_arrow_results"
 """With this startup option, a client gets each schema and batch as a CopyData message with Arrow's IPC format."""

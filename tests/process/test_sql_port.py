@@ -1,10 +1,13 @@
 """The process behind the PostgreSQL port: when it runs, what its end does, and how the kernel confines it."""
 
 import json
+import os
 import socket
 import subprocess
 import sys
+from dataclasses import fields
 from pathlib import Path
+from types import SimpleNamespace
 
 import psutil
 import psycopg
@@ -12,9 +15,13 @@ import pytest
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.confinement import NETWORK_VERSION, landlock_version
+from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE
 from tests.gateway.rig import Http
+from tests.nodes.rig import one_node
 from tests.process.conftest import is_alive, wait_for
+from tests.standard_sql.port.rig import Wire
 
 pytestmark = pytest.mark.process
 
@@ -95,12 +102,74 @@ def test_tls_spilling_and_the_memory_limit_in_the_confined_process(tmp_path):
         cluster.stop()
 
 
+@pytest.mark.long
+def test_queries_that_ignore_their_stop_do_not_block_the_port(tmp_path):
+    stuck = "SELECT jaro_similarity(repeat('a', 3000000), repeat('b', 3000000))"
+    cluster = LocalCluster.open(tmp_path, node_count=1, with_gateways=True, settings={"pg_query_max_count": 1})
+    (node,) = cluster.nodes
+
+    def start_and_leave():
+        with Wire(node.pg_port) as wire:
+            wire.log_in(database="root")
+            (process,) = sql_processes(node)
+            before_s = process.cpu_times().user
+            wire.send(b"Q", stuck.encode() + b"\0")
+            wait_for(lambda: process.cpu_times().user > before_s + 0.5, "the query runs")
+        return process
+
+    try:
+        cluster.start_on_free_ports(give_up=lambda: False)
+        process = start_and_leave()
+        with connect(node) as connection:
+            assert (1,) == connection.execute("SELECT 1").fetchone()
+        assert process == start_and_leave()
+        wait_for(lambda: not is_alive(process.pid), "the process gives up")
+        with connect(node) as connection:
+            assert (1,) == connection.execute("SELECT 1").fetchone()
+    finally:
+        cluster.stop()
+
+
+OWN_PROC = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+"""The process gets a `/proc` of its own. A remount drops the unused entries of only that one."""
+
+
+@pytest.mark.may_skip
+def test_the_port_survives_when_the_kernel_drops_its_entries_of_proc(tmp_path):
+    if not landlock_version() or subprocess.run([*OWN_PROC, "true"], check=False).returncode:
+        pytest.skip("needs Landlock and user namespaces")
+    # The shell drops the entries when the test sends it a line.
+    script = 'tail -f /dev/null | "$@" & read line; mount -o remount /proc && echo dropped; wait'
+    with one_node(tmp_path) as node, socket.create_server((LOOPBACK, 0)) as listener:
+        public = {item.name: getattr(node.settings, item.name) for item in fields(Settings) if item.repr}
+        port = SimpleNamespace(pg_port=listener.getsockname()[1])
+        command = [sys.executable, "-m", "iotdb_cluster.standard_sql", str(listener.fileno())]
+        with subprocess.Popen(
+            [*OWN_PROC, "bash", "-c", script, "bash", *command],
+            env={**os.environ, SETTINGS_VARIABLE: json.dumps(public)},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            pass_fds=[listener.fileno()],
+        ) as process:
+            try:
+                assert process.stdout.readline().startswith(b"files")
+                os.write(process.stdin.fileno(), b"\n")
+                assert b"dropped\n" == process.stdout.readline()
+                with connect(port) as connection:
+                    # A watchdog that cannot read its file ends the process within this time.
+                    connection.execute("SET statement_timeout = 1500")
+                    with pytest.raises(psycopg.errors.QueryCanceled):
+                        connection.execute("SELECT pg_sleep(1000)")
+            finally:
+                process.kill()
+
+
 ATTEMPTS = """
-import json, socket, sys
+import json, os, socket, sys
 from pathlib import Path
 from iotdb_cluster.standard_sql.confinement import Rights, confine, library_paths
 
-directory, node_port, other_port, version = Path(sys.argv[1]), *map(int, sys.argv[2:])
+directory, node_port, other_port, udp_port, version = Path(sys.argv[1]), *map(int, sys.argv[2:])
 confine(Rights(library_paths(), (directory / "spill",), node_port), version)
 
 import duckdb
@@ -111,9 +180,12 @@ attempts = {
     "write": lambda: engine.execute(f"COPY (SELECT 1) TO '{directory}/new.csv'"),
     "attach": lambda: engine.execute(f"ATTACH '{directory}/new.duckdb'"),
     "delete": (directory / "secret.txt").unlink,
+    "truncate": lambda: os.truncate(directory / "kept.txt", 0),
     "spill": lambda: engine.execute(f"COPY (SELECT 1) TO '{directory}/spill/new.csv'"),
     "node": lambda: socket.create_connection(("127.0.0.1", node_port)).close(),
     "other server": lambda: socket.create_connection(("127.0.0.1", other_port)).close(),
+    "unix socket": lambda: socket.socket(socket.AF_UNIX).connect("other.socket"),
+    "udp": lambda: socket.socket(type=socket.SOCK_DGRAM).sendto(b"", ("127.0.0.1", udp_port)),
 }
 succeeded = []
 for name, attempt in attempts.items():
@@ -131,18 +203,29 @@ print(json.dumps(succeeded))
 @pytest.mark.parametrize(
     ("version", "succeeded"),
     [
-        (0, ["read", "write", "attach", "delete", "spill", "node", "other server"]),
-        (1, ["spill", "node", "other server"]),
-        (max(NETWORK_VERSION, landlock_version()), ["spill", "node"]),
+        (0, ["read", "write", "attach", "delete", "truncate", "spill", "node", "other server", "unix socket", "udp"]),
+        (1, ["truncate", "spill", "node", "other server", "unix socket", "udp"]),
+        (3, ["spill", "node", "other server", "unix socket", "udp"]),
+        (NETWORK_VERSION, ["spill", "node", "unix socket", "udp"]),
+        (9, ["spill", "node", "udp"]),
+        (max(10, landlock_version()), ["spill", "node"]),
     ],
 )
-def test_landlock_alone_keeps_an_unlocked_engine_from_files_and_servers(tmp_path, version, succeeded):
+def test_landlock_alone_keeps_an_unlocked_engine_from_files_and_servers(tmp_path, monkeypatch, version, succeeded):
     if landlock_version() < version:
         pytest.skip(f"the kernel has no Landlock of version {version}")
     (tmp_path / "spill").mkdir()
     (tmp_path / "secret.txt").write_text("secret")
-    with socket.create_server((LOOPBACK, 0)) as node, socket.create_server((LOOPBACK, 0)) as other:
-        arguments = [tmp_path, node.getsockname()[1], other.getsockname()[1], version]
+    (tmp_path / "kept.txt").write_text("kept")
+    monkeypatch.chdir(tmp_path)  # The path of a Unix socket must be short.
+    with (
+        socket.create_server((LOOPBACK, 0)) as node,
+        socket.create_server((LOOPBACK, 0)) as other,
+        socket.create_server("other.socket", family=socket.AF_UNIX),
+        socket.socket(type=socket.SOCK_DGRAM) as udp,
+    ):
+        udp.bind((LOOPBACK, 0))
+        arguments = [tmp_path, *(each.getsockname()[1] for each in (node, other, udp)), version]
         # The working directory is on Python's path, and must not become readable by that.
         output = subprocess.check_output([sys.executable, "-c", ATTEMPTS, *map(str, arguments)], cwd=tmp_path)
     assert succeeded == json.loads(output)

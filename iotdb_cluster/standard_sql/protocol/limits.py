@@ -4,16 +4,17 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from math import inf
 from pathlib import Path
-from typing import NoReturn
 
 import structlog
 
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
+from iotdb_cluster.standard_sql.protocol.places import Place, Places
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.sizes import MIB
 
@@ -24,7 +25,11 @@ MEMORY_PATIENCE_S = 3.0
 """The process exits if its memory is still above the limit so long after it has stopped its queries."""
 MEMORY_EXIT_FACTOR = 1.25
 """The process exits at once at this multiple of its limit. A query does not notice a stop in the middle of a value."""
-EXIT_OUT_OF_MEMORY = 3
+STOP_PATIENCE_S = 2.0
+"""A query that runs on so long after its stop is stuck, and loses its place. Some functions never look for a stop."""
+STUCK_MAX_S = 120.0
+"""Only the end of the process ends a stuck query. That costs all connections, so the query gets time to finish."""
+FAILED_CHECKS_MAX_COUNT = 20
 
 
 def resident_bytes() -> int:
@@ -33,10 +38,6 @@ def resident_bytes() -> int:
 
 def _free_disk_bytes(settings: Settings) -> int:
     return shutil.disk_usage(settings.data_dir).free
-
-
-def _exit_process() -> NoReturn:
-    os._exit(EXIT_OUT_OF_MEMORY)
 
 
 class Watchdog:
@@ -48,13 +49,14 @@ class Watchdog:
         *,
         used_bytes: Callable[[], int] = resident_bytes,
         free_bytes: Callable[[Settings], int] = _free_disk_bytes,
-        exit_process: Callable[[], None] = _exit_process,
+        exit_process: ExitProcess = exit_process,
     ) -> None:
         self.settings = settings
-        self.places = threading.Semaphore(settings.pg_query_max_count)
+        self.places = Places(settings.pg_query_max_count)
         self._used_bytes = used_bytes
         self._free_bytes = free_bytes
         self._exit_process = exit_process
+        self._failed_checks = FailureRun(Exit.WATCHDOG_FAILS, FAILED_CHECKS_MAX_COUNT, exit_process)
         self._changed = threading.Condition()
         self._watched: set[QueryGuard] = set()
         self._over_limit_since_s = inf
@@ -67,11 +69,7 @@ class Watchdog:
                 if self._is_closed:
                     return
             time.sleep(TICK_S)
-            try:
-                self.check(time.monotonic())
-            except Exception as error:
-                # Without this thread, no limit would hold any more.
-                log.error("unexpected_error", exc_info=error)
+            self.check(time.monotonic())
 
     def close(self) -> None:
         with self._changed:
@@ -90,11 +88,34 @@ class Watchdog:
                 self._watched.remove(guard)
 
     def check(self, now_s: float) -> None:
+        """Raises nothing. Without its checks no limit holds, so the process exits if they keep failing."""
+        with self._changed:
+            guards = list(self._watched)
+        try:
+            try:
+                self._check_resources(guards, now_s)
+            finally:
+                # Timeouts and cancel requests must work even if the memory or the disk cannot be measured.
+                self._check_queries(guards, now_s)
+        except Exception as error:
+            if not self._failed_checks.count:
+                log.error("unexpected_error", exc_info=error)
+            self._failed_checks.note_failure()
+        else:
+            self._failed_checks.note_success()
+
+    def _check_queries(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
+        for guard in guards:
+            guard.check(now_s)
+        stuck_s = [seconds for guard in guards if (seconds := guard.stopped_for_s(now_s)) > STOP_PATIENCE_S]
+        if len(stuck_s) > self.settings.pg_query_max_count or max(stuck_s, default=0) > STUCK_MAX_S:
+            log.error("standard_sql_gives_up", why="queries_do_not_stop", queries=len(stuck_s))
+            self._exit_process(Exit.QUERIES_DO_NOT_STOP)
+
+    def _check_resources(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
         is_over_limit = self._check_memory(now_s)
         # Each connection has a limit for its files, but together they could take the room that writes need.
         is_disk_low = self._free_bytes(self.settings) < low_disk_bytes(self.settings.disk_reserve_mb * MIB)
-        with self._changed:
-            guards = list(self._watched)
         for guard in guards:
             if is_over_limit:
                 text = (
@@ -108,14 +129,13 @@ class Watchdog:
                     f"({self.settings.disk_reserve_mb}) free: make room, or select less"
                 )
                 guard.stop(PgError(SqlState.DISK_FULL, text))
-            guard.check(now_s)
 
     def _check_memory(self, now_s: float) -> bool:
         used, limit = self._used_bytes(), self.settings.pg_memory_limit_mb * MIB
         self._over_limit_since_s = min(self._over_limit_since_s, now_s) if used > limit else inf
         if used > limit * MEMORY_EXIT_FACTOR or now_s - self._over_limit_since_s > MEMORY_PATIENCE_S:
             log.error("standard_sql_out_of_memory", used_mb=used // MIB, limit_mb=limit // MIB)
-            self._exit_process()
+            self._exit_process(Exit.OUT_OF_MEMORY)
         return used > limit
 
 
@@ -125,12 +145,14 @@ class QueryGuard:
     def __init__(
         self,
         watchdog: Watchdog,
+        user: str,
         interrupt: Callable[[], None],
         has_client_left: Callable[[], bool],
         has_spilled: Callable[[], bool],
     ) -> None:
         self.has_spilled = has_spilled
         self._watchdog = watchdog
+        self._user = user
         self._interrupt = interrupt
         self._has_client_left = has_client_left
         self._lock = threading.Lock()
@@ -139,6 +161,9 @@ class QueryGuard:
         self._statement_ends_at_s = inf
         self._step_ends_at_s: float | None = None
         """None between steps."""
+        self._place: Place | None = None
+        self._interrupted_at_s = inf
+        """When the running step got its first interrupt."""
 
     def begin_statement(self, timeout_ms: int) -> None:
         """Forget an earlier stop: a cancel request only concerns the statement that runs. 0 means no timeout."""
@@ -153,13 +178,14 @@ class QueryGuard:
         """
         self._step_ends_at_s = time.monotonic() + self._watchdog.settings.query_timeout_ms / 1000
         try:
-            with self._watchdog.watching(self), self._place():
+            with self._watchdog.watching(self), self._in_place():
                 yield
         except PgError as error:
             raise self._reason or error from None
         finally:
             with self._lock:
                 self._step_ends_at_s = None
+                self._interrupted_at_s = inf
 
     def stop(self, reason: PgError) -> None:
         """The running statement fails at the next check, or when its next step begins."""
@@ -177,21 +203,34 @@ class QueryGuard:
             self._check_statement_timeout(now_s)
             # An interrupt is lost if it comes just before the engine begins, so each check repeats it.
             if self._reason is not None:
+                self._interrupted_at_s = min(self._interrupted_at_s, now_s)
                 self._interrupt()
+            if self._place is not None and self.stopped_for_s(now_s) > STOP_PATIENCE_S:
+                log.warning("query_does_not_stop", user=self._user)
+                self._free_place()
+
+    def stopped_for_s(self, now_s: float) -> float:
+        """For how long the running step has ignored its stop."""
+        return max(0.0, now_s - self._interrupted_at_s)
 
     def _check_statement_timeout(self, now_s: float) -> None:
         if now_s >= self._statement_ends_at_s:
             self.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement due to statement timeout"))
 
     @contextmanager
-    def _place(self) -> Iterator[None]:
+    def _in_place(self) -> Iterator[None]:
         self._check_statement_timeout(time.monotonic())
-        while self._reason is None:
-            if self._watchdog.places.acquire(timeout=TICK_S):
-                break
-        else:
+        self._place = self._watchdog.places.take(self._user, gives_up=lambda: self._reason is not None)
+        if self._place is None:
+            assert self._reason is not None
             raise self._reason
         try:
             yield
         finally:
-            self._watchdog.places.release()
+            with self._lock:
+                self._free_place()
+
+    def _free_place(self) -> None:
+        if self._place is not None:
+            self._watchdog.places.free(self._place)
+            self._place = None

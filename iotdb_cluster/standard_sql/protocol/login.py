@@ -2,14 +2,17 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
+from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.catalog import Catalog
 from iotdb_cluster.standard_sql.engine import Engine, Limits
 from iotdb_cluster.standard_sql.errors import PgError, SqlState, pg_error_of
+from iotdb_cluster.standard_sql.node_address import NodeAddress
 from iotdb_cluster.standard_sql.protocol.startup import LoginRequest
 from iotdb_cluster.standard_sql.protocol.variables import Variables
 from iotdb_cluster.types.gateway_proof import forwarded_address, forwarded_for
@@ -23,15 +26,17 @@ _NAMES_SHOWN = 10
 
 
 class _NodeSession(Session):
-    def log_in_for(self, client: str, key: str) -> None:
+    def log_in_for(self, client: str, key: str, node: NodeAddress) -> None:
+        tls = tls_for((node.name, node.port))
+        self._account.tls = tls and replace(tls, host=node.name)
         self._account.configuration = forwarded_for(client, key) if key else {}
         self.open()
 
 
-def open_node_session(request: LoginRequest, client: str, key: str, settings: Settings) -> Session:
+def open_node_session(request: LoginRequest, client: str, key: str, node: NodeAddress, settings: Settings) -> Session:
     """Log in at the node, which throttles wrong passwords by the address of the `client`. Raises `PgError`."""
     session = _NodeSession(
-        [(settings.local_ip, settings.local_client_port)],
+        [(ip, node.port) for ip in node.ips],
         request.user,
         request.password,
         timeout_ms=settings.query_timeout_ms,
@@ -40,7 +45,7 @@ def open_node_session(request: LoginRequest, client: str, key: str, settings: Se
     )
     try:
         # The node's gateway has the key, too, and names its own client.
-        session.log_in_for(forwarded_address(request.options, key) or client, key)
+        session.log_in_for(forwarded_address(request.options, key) or client, key, node)
     except ClusterError as error:
         session.drop()
         raise pg_error_of(error) from error

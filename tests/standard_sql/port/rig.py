@@ -12,6 +12,8 @@ from typing import Any, Self
 import psycopg
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.standard_sql.node_address import NodeAddress
+from iotdb_cluster.standard_sql.protocol.exits import Exit
 from iotdb_cluster.standard_sql.protocol.server import SqlServer
 from iotdb_cluster.types.sql_process import SPILL_DIRECTORY
 from tests.nodes.rig import IP, TIMEOUT_S, RunningNode
@@ -42,6 +44,8 @@ def write_works(session: Session) -> None:
 class Port:
     number: int
     server: SqlServer
+    exits: list[Exit]
+    """A real process would have ended with the first of these."""
 
     def connect(self, **options: Any) -> psycopg.Connection:
         login = {"user": "root", "password": "root", "dbname": "works", "autocommit": True}
@@ -58,12 +62,15 @@ def sql_port(node: RunningNode, **settings: Any) -> Iterator[Port]:
     """It runs as on a kernel without Landlock, because confined threads would stay in the process of the tests."""
     own = replace(node.settings, **{"pg_allow_unconfined": True, "pg_memory_limit_mb": 1 << 20, **settings})
     Path(own.data_dir, SPILL_DIRECTORY).mkdir(exist_ok=True)
+    exits: list[Exit] = []
     with socket.create_server((IP, 0)) as listener:
-        server = SqlServer(own, listener, key=node.gateway_key, landlock_version=0)
+        server = SqlServer(
+            own, listener, NodeAddress.look_up(own), key=node.gateway_key, landlock_version=0, exit_process=exits.append
+        )
         thread = threading.Thread(target=server.run, name="standard_sql")
         thread.start()
         try:
-            yield Port(listener.getsockname()[1], server)
+            yield Port(listener.getsockname()[1], server, exits)
         finally:
             server.close()
             thread.join(TIMEOUT_S)

@@ -1,6 +1,7 @@
 """Connections, running queries, time and memory are bounded, and a query ends with its client."""
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import psycopg
 import pytest
@@ -8,8 +9,19 @@ from psycopg.errors import QueryCanceled
 
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.standard_sql.protocol.limits import MEMORY_PATIENCE_S, QueryGuard, Watchdog
+from iotdb_cluster.standard_sql.protocol.exits import Exit
+from iotdb_cluster.standard_sql.protocol.limits import (
+    FAILED_CHECKS_MAX_COUNT,
+    MEMORY_PATIENCE_S,
+    STOP_PATIENCE_S,
+    STUCK_MAX_S,
+    QueryGuard,
+    Watchdog,
+)
+from iotdb_cluster.standard_sql.protocol.places import Places
+from iotdb_cluster.standard_sql.protocol.server import FAILED_LOGINS_MAX_COUNT
 from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.sql_process import SPILL_DIRECTORY
 from tests.nodes.rig import wait_for
 from tests.standard_sql.port.rig import ENDLESS, Wire, sql_port
 
@@ -57,7 +69,8 @@ def test_further_connections_are_refused_until_one_ends(node, root):
 
 
 def test_a_transaction_ends_while_all_places_are_taken(node, root):
-    with sql_port(node, pg_query_max_count=1) as port, port.connect() as connection, port.server._watchdog.places:
+    with sql_port(node, pg_query_max_count=1) as port, port.connect() as connection:
+        port.server._watchdog.places.take("anna", lambda: False)
         assert "BEGIN" == connection.execute("BEGIN; SET statement_timeout = 50").statusmessage
         with pytest.raises(QueryCanceled):
             connection.execute("SELECT 1")
@@ -84,6 +97,19 @@ def test_silent_clients_are_disconnected(node, root):
         assert ["57P05"] == wire.responses()
 
 
+def test_the_process_exits_if_logins_keep_failing_but_not_for_wrong_passwords(node, root, tmp_path):
+    def log_in(password):
+        with Wire(port.number) as wire:
+            return wire.log_in(password)[-1]
+
+    with sql_port(node, data_dir=str(tmp_path)) as port:
+        (tmp_path / SPILL_DIRECTORY).rmdir()
+        assert {"XX000"} == {log_in("root") for _ in range(FAILED_LOGINS_MAX_COUNT - 1)}
+        assert ("28P01", []) == (log_in("wrong"), port.exits)
+        log_in("root")
+        assert [Exit.LOGINS_FAIL] == port.exits
+
+
 class Rig:
     """A watchdog without its thread, so that the test tells the time."""
 
@@ -94,11 +120,11 @@ class Rig:
             Settings(pg_memory_limit_mb=1_000, **settings),
             used_bytes=lambda: self.used_mb * MIB,
             free_bytes=lambda _: 0,
-            exit_process=lambda: self.events.append("exit"),
+            exit_process=self.events.append,
         )
 
-    def guard(self):
-        return QueryGuard(self.watchdog, lambda: self.events.append("interrupt"), lambda: False, lambda: False)
+    def guard(self, user="anna"):
+        return QueryGuard(self.watchdog, user, lambda: self.events.append("interrupt"), lambda: False, lambda: False)
 
     def run_and_check(self, now_s):
         with self.guard().step():
@@ -136,11 +162,74 @@ def test_too_much_memory_stops_the_queries_and_then_the_process():
         rig.run_and_check(now_s=0)
     assert ["interrupt"] == rig.events
     rig.watchdog.check(MEMORY_PATIENCE_S + 1)
-    assert ["interrupt", "exit"] == rig.events
+    assert ["interrupt", Exit.OUT_OF_MEMORY] == rig.events
 
 
 def test_far_too_much_memory_ends_the_process_at_once():
     rig = Rig()
     rig.used_mb = 2_000
     rig.watchdog.check(0)
-    assert ["exit"] == rig.events
+    assert [Exit.OUT_OF_MEMORY] == rig.events
+
+
+def test_a_watchdog_that_cannot_measure_still_stops_queries_and_then_exits():
+    rig = Rig()
+    rig.used_mb = None
+    with pytest.raises(PgError, match="query_timeout_ms"):
+        rig.run_and_check(now_s=1e12)
+    for _ in range(FAILED_CHECKS_MAX_COUNT - 1):
+        rig.watchdog.check(0)
+    assert ["interrupt", Exit.WATCHDOG_FAILS] == rig.events
+
+
+def gets(places, user):
+    """The place that a user gets without waiting, or None."""
+    return places.take(user, gives_up=iter([False, True]).__next__)
+
+
+def start_and_cancel(rig, steps, now_s):
+    guard = rig.guard()
+    steps.enter_context(guard.step())
+    guard.stop(PgError(SqlState.QUERY_CANCELED, "canceled"))
+    rig.watchdog.check(now_s)
+
+
+def test_a_query_that_ignores_its_stop_loses_its_place_and_later_ends_the_process():
+    rig = Rig(pg_query_max_count=1)
+    with ExitStack() as steps:
+        start_and_cancel(rig, steps, now_s=0)
+        assert not gets(rig.watchdog.places, "root")
+        rig.watchdog.check(STOP_PATIENCE_S + 1)
+        assert gets(rig.watchdog.places, "root")
+        assert Exit.QUERIES_DO_NOT_STOP not in rig.events
+        rig.watchdog.check(STUCK_MAX_S + 1)
+        assert Exit.QUERIES_DO_NOT_STOP in rig.events
+    assert not gets(rig.watchdog.places, "ben"), "its end has not freed root's place"
+
+
+def test_more_stuck_queries_than_places_end_the_process():
+    rig = Rig(pg_query_max_count=1)
+    with ExitStack() as steps:
+        for number in range(2):
+            assert Exit.QUERIES_DO_NOT_STOP not in rig.events
+            start_and_cancel(rig, steps, now_s=10 * number)
+            rig.watchdog.check(10 * number + STOP_PATIENCE_S + 1)
+        assert Exit.QUERIES_DO_NOT_STOP in rig.events
+
+
+def test_one_user_cannot_hold_all_places():
+    places = Places(3)
+    assert [True, True, False] == [bool(gets(places, "anna")) for _ in range(3)]
+    assert gets(places, "root")
+
+
+def test_a_free_place_goes_to_the_waiting_user_who_has_the_fewest():
+    places = Places(3)
+    first, _, _ = [gets(places, user) for user in ("anna", "anna", "ben")]
+    with ThreadPoolExecutor(2) as pool:
+        anna = pool.submit(places.take, "anna", lambda: len(places._waiting) == 1 and first not in places._taken)
+        wait_for(lambda: len(places._waiting) == 1, "anna waits")
+        root = pool.submit(places.take, "root", lambda: False)
+        wait_for(lambda: len(places._waiting) == 2, "root waits")
+        places.free(first)
+        assert ("root", None) == (root.result().user, anna.result())
