@@ -10,7 +10,6 @@ from typing import Any
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
-from pyarrow import _compute
 
 from iotdb_cluster.columns.arrow_arrays import ARROW, column_from_arrow
 from iotdb_cluster.columns.blocks import ENDS, Ends, Positions, present_of, text_buffers
@@ -20,14 +19,20 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.block import BlockColumn, Packed
 from iotdb_cluster.types.schema import DataType
 
+try:
+    # The public module has the same names. But it builds hundreds of functions when it loads, which slows each start.
+    from pyarrow._compute import CastOptions, TakeOptions, call_function
+except ImportError:
+    from pyarrow.compute import CastOptions, TakeOptions, call_function
+
 _INTEGER_CHARACTERS = b"0123456789-"
 _DECIMAL_CHARACTERS = b"0123456789+-.eE"
 _ODD_LETTERS = {DataType.INT32: b"xX", DataType.INT64: b"xX", DataType.FLOAT: b"nN", DataType.DOUBLE: b"nN"}
 """One of them is in each text that is a number for Arrow, but not a decimal one."""
-_OPTIONS = {data_type: _compute.CastOptions(target_type=ARROW[data_type]) for data_type in _ODD_LETTERS}
+_OPTIONS = {data_type: CastOptions(target_type=ARROW[data_type]) for data_type in _ODD_LETTERS}
 _SMALL_BYTES = 20_000
 """Arrow copies texts faster than numpy, but a call takes 0.05 ms."""
-_UNCHECKED = _compute.TakeOptions(boundscheck=False)
+_UNCHECKED = TakeOptions(boundscheck=False)
 
 
 class Texts:
@@ -106,7 +111,7 @@ def numbers_of(columns: Sequence[Texts], data_type: DataType, wanted: Mask | Non
     buffers = [validity, pa.py_buffer(np.concatenate(offsets)), pa.py_buffer(data)]
     texts = pa.Array.from_buffers(pa.string(), len(columns) * rows, buffers)
     try:
-        numbers = _compute.call_function("cast", [texts], _OPTIONS[data_type])
+        numbers = call_function("cast", [texts], _OPTIONS[data_type])
     except pa.ArrowInvalid:
         return None
     values = column_from_arrow(pa.chunked_array([numbers]), data_type).values
@@ -127,4 +132,4 @@ def joined_parts(data: NDArray[np.uint8], starts: Positions, sizes: Positions) -
     offsets[-1] = len(data)
     parts = pa.Array.from_buffers(pa.binary(), len(offsets) - 1, [None, pa.py_buffer(offsets), pa.py_buffer(data)])
     wanted = pa.Array.from_buffers(pa.int64(), len(starts), [None, pa.py_buffer(np.arange(1, len(offsets) - 1, 2))])
-    return ends, memoryview(_compute.call_function("array_take", [parts, wanted], _UNCHECKED).buffers()[2])
+    return ends, memoryview(call_function("array_take", [parts, wanted], _UNCHECKED).buffers()[2])

@@ -49,8 +49,10 @@ def main() -> None:
     confine(Rights(readable, (spill_directory,), node.port), version)
 
     # These libraries start threads when they load. Only threads that start after `confine` are confined.
+    from iotdb_cluster.standard_sql.engine.self_test import prove_check_of_statements
     from iotdb_cluster.standard_sql.protocol.server import SqlServer
 
+    prove_check_of_statements()
     server = SqlServer(settings, listener, node, key=os.environ.get(GATEWAY_KEY_VARIABLE, ""), landlock_version=version)
     threading.Thread(target=_exit_at_end_of_input, daemon=True).start()
     print("files and network" if version >= NETWORK_VERSION else "files" if version else "none", flush=True)

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+from packaging.version import Version
 
 from tests.gateway.rig import ROOT
 from tests.project.installing import PROJECT, build_wheel, install, local_node
@@ -26,7 +27,7 @@ REQUIREMENTS = [
 
 
 def lower_bound(requirement: Requirement) -> str | None:
-    return next((each.version for each in requirement.specifier if each.operator == ">="), None)
+    return next((each.version for each in requirement.specifier if each.operator in (">=", "==")), None)
 
 
 def imported_libraries() -> set[str]:
@@ -48,6 +49,30 @@ def test_every_dependency_has_a_lower_bound_and_a_pin():
     pins = [line.partition("==")[0] for line in (PROJECT / "constraints.txt").read_text().splitlines()]
     assert [] == [each.name for each in REQUIREMENTS if lower_bound(each) is None]
     assert set() == {canonicalize_name(each.name) for each in REQUIREMENTS} - set(map(canonicalize_name, pins))
+
+
+@pytest.mark.parametrize(("name", "untested"), [("sqlglot", "{0}.{1}.{2}.1"), ("duckdb", "{0}.{3}.0")])
+def test_the_libraries_that_decide_results_of_sql_are_bound_to_tested_releases(name, untested):
+    (requirement,) = [each for each in REQUIREMENTS if each.name == name]
+    tested = Version(re.search(rf"(?m)^{name}==(.*)", (PROJECT / "constraints.txt").read_text())[1])
+    assert tested in requirement.specifier
+    assert untested.format(*tested.release, tested.minor + 1) not in requirement.specifier
+
+
+WITHOUT_PRIVATE_MODULE = """
+import sys, pyarrow.compute
+sys.modules["pyarrow._compute"] = None
+import iotdb_cluster.columns.texts
+"""
+
+
+@pytest.mark.process
+def test_the_only_private_import_has_a_fallback():
+    private = re.compile(r"(?m)^ *(?:from|import) (?!iotdb_cluster|__future__)(?:\w+\._|[\w.]+ import _[a-z])")
+    assert ["texts.py"] == [
+        file.name for file in (PROJECT / "iotdb_cluster").rglob("*.py") if private.search(file.read_text())
+    ]
+    subprocess.run([sys.executable, "-c", WITHOUT_PRIVATE_MODULE], check=True)
 
 
 class Installation:
