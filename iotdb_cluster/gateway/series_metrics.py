@@ -2,7 +2,8 @@
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+import time
+from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 from itertools import islice
 from typing import NamedTuple
@@ -22,27 +23,40 @@ SERIES_MAX_COUNT = 10_000
 """More are refused rather than cut off, because a series that is left out could never raise its alarm."""
 PATHS_MAX_COUNT = 32
 
+_END_OF_PRESENT = "now() + 1m"
+"""A later point is in the future, and must not hide the present value. Clocks of devices may be a little ahead."""
+_PATHS_OF_STATEMENT = 500
 _NUMBER_TYPES = frozenset({"INT32", "INT64", "FLOAT", "DOUBLE"})
 _TAKEN_LABELS = frozenset({"database", "device", "measurement", "job", "instance"})
 """Prometheus adds the last two itself."""
 
 
-class _Newest(NamedTuple):
-    labels: dict[str, str]
+class _Point(NamedTuple):
     time_s: float
     value: float | None
     """None for a series whose values are no numbers."""
 
 
+class _Series(NamedTuple):
+    labels: dict[str, str]
+    newest: _Point | None
+    """The newest point that is not in the future."""
+    farthest: _Point | None
+    """The last one of the points in the future."""
+
+
 def series_metrics(call: Call) -> Response:
     """GET `/metrics/series?path=root.plant.**`. The parameter may be repeated."""
+    found: dict[str, _Series] = {}
+    counts: dict[str, int] = {}
     with call.session(for_user_sql=True) as session:
-        found: dict[str, _Newest] = {}
         for pattern in _patterns_of(call):
-            found |= _newest_points(session, pattern)
+            matched = _readable_series(session, pattern)
+            counts[pattern] = len(matched)
+            found |= matched
             _check_count(len(found))
     registry = CollectorRegistry()
-    registry.register(_SeriesCollector(list(found.values())))
+    registry.register(_SeriesCollector(list(found.values()), counts))
     encode, content_type = choose_encoder(call.request.headers.get("accept", ""))
     return Response(encode(registry), headers={"Content-Type": content_type})
 
@@ -68,23 +82,45 @@ def _check_count(count: int) -> None:
         )
 
 
-def _newest_points(session: Session, pattern: str) -> Iterator[tuple[str, _Newest]]:
-    """The matching series that the user may read, and that have a point."""
+def _readable_series(session: Session, pattern: str) -> dict[str, _Series]:
+    """The matching series that the user may read, by their paths."""
     labels = _labels_by_series(session, pattern)
     *upper, last = sql_nodes(pattern)
-    with session.query(f"SELECT LAST {last} FROM {'.'.join([ROOT, *upper])}") as result:
-        points = list(islice(result, SERIES_MAX_COUNT + 1))
-    _check_count(len(points))
-    if any(path not in labels for _, path, _, _ in points):
-        # The series may have been created between the two statements.
+    selection = f"{last} FROM {'.'.join([ROOT, *upper])}"
+    # In this order, a point that stops being in the future meanwhile is found twice, and not never.
+    future = _last_points(session, f"SELECT LAST {selection} WHERE time > {_END_OF_PRESENT}")
+    present = _last_points(session, f"SELECT LAST {selection} WHERE time <= {_END_OF_PRESENT}")
+    paths = present.keys() | future.keys()
+    paths |= _readable_among(session, labels.keys() - paths)
+    if not paths <= labels.keys():
+        # The series may have been created between the statements.
         labels |= _labels_by_series(session, pattern)
-    for time, path, text, type_name in points:
-        if path not in labels:
-            # Its alarm would never fire if it were left out.
-            raise HttpRefused(
-                HTTPStatus.FORBIDDEN, f"the labels of {path} need the privilege READ_SCHEMA: grant READ, which has it"
-            )
-        yield path, _Newest(labels[path], time / session.precision.per_second, _number_of(text, type_name))
+    if hidden := paths - labels.keys():
+        # Its alarm would never fire if it were left out.
+        raise HttpRefused(
+            HTTPStatus.FORBIDDEN,
+            f"the labels of {min(hidden)} need the privilege READ_SCHEMA: grant READ, which has it",
+        )
+    return {path: _Series(labels[path], present.get(path), future.get(path)) for path in sorted(paths)}
+
+
+def _readable_among(session: Session, paths: set[str]) -> set[str]:
+    """SHOW also lists series that the user may not read. A query without rows has a column for each of the others."""
+    below_root = [".".join(sql_nodes(stored_path(path))) for path in paths]
+    readable: set[str] = set()
+    for start in range(0, len(below_root), _PATHS_OF_STATEMENT):
+        items = ", ".join(below_root[start : start + _PATHS_OF_STATEMENT])
+        with session.query(f"SELECT {items} FROM {ROOT} WHERE time < 0 AND time > 0") as result:
+            readable.update(result.columns)
+    return readable & paths
+
+
+def _last_points(session: Session, statement: str) -> dict[str, _Point]:
+    with session.query(statement) as result:
+        rows = list(islice(result, SERIES_MAX_COUNT + 1))
+    _check_count(len(rows))
+    per_second = session.precision.per_second
+    return {path: _Point(at / per_second, _number_of(text, type_name)) for at, path, text, type_name in rows}
 
 
 def _labels_by_series(session: Session, pattern: str) -> dict[str, dict[str, str]]:
@@ -115,15 +151,27 @@ def _labels_of(path: str, database: str, tags: Mapping[str, str]) -> dict[str, s
 
 
 class _SeriesCollector(Collector):
-    def __init__(self, points: list[_Newest]) -> None:
-        self._points = points
+    def __init__(self, series: list[_Series], counts: Mapping[str, int]) -> None:
+        self._series = series
+        self._counts = counts
 
     def collect(self) -> Iterable[Metric]:
         """The time is a metric of its own. Prometheus would ignore a sample whose own timestamp is old."""
         values = Metric("iotdb_series_value", "The newest value of a series. Booleans are 0 and 1.", "gauge")
         times = Metric("iotdb_series_time_seconds", "The time of the newest value, in seconds since 1970.", "gauge")
-        for labels, time_s, value in self._points:
-            times.add_sample(times.name, labels, time_s)
-            if value is not None:
-                values.add_sample(values.name, labels, value)
-        return values, times
+        empty = Metric("iotdb_series_empty", "1 for a series without a point up to now.", "gauge")
+        ahead = Metric("iotdb_series_ahead_seconds", "How far the last point of a series is in the future.", "gauge")
+        matched = Metric("iotdb_series_matched", "The number of readable series that a path matches.", "gauge")
+        now_s = time.time()
+        for labels, newest, farthest in self._series:
+            if newest is None:
+                empty.add_sample(empty.name, labels, 1)
+            else:
+                times.add_sample(times.name, labels, newest.time_s)
+                if newest.value is not None:
+                    values.add_sample(values.name, labels, newest.value)
+            if farthest is not None:
+                ahead.add_sample(ahead.name, labels, round(farthest.time_s - now_s))
+        for pattern, count in self._counts.items():
+            matched.add_sample(matched.name, {"path": pattern}, count)
+        return values, times, empty, ahead, matched

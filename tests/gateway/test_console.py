@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect, sync_playwright
 
+from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
 from tests.cli.outage_cases import OUTAGE_CASES
 from tests.gateway.rig import Http, gateway
@@ -308,6 +309,20 @@ def test_units_stand_on_their_axes_and_old_values_show_their_age(
     expect(page.locator(".tree .value.old")).to_have_count(1)
 
 
+def test_a_point_in_the_future_is_marked_and_hides_no_present_value(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device, now = f"root.{database}.freezer", time_ns() // 1_000_000
+    session.insert_row(device, now + 365 * 86_400_000, ["both", "only"], [-20.5, 1.5])
+    session.insert_row(device, now + 30_000, ["both", "right"], [5.5, 2.5])
+    session.insert_row(device, now - 60_000, ["both"], [4.5])
+    page = visit(http, chart_of(device, "both"))
+    expect(page.locator(".tree .series")).to_have_text(["both5.5ahead", "onlyahead", "right2.5"])
+    expect(page.get_by_label("To", exact=True)).to_have_value("now")
+    session.execute(f"DELETE FROM {device}.* WHERE time > {now + 60_000}")
+    expect(page.locator(".tree .ahead:not(:empty)")).to_have_count(0)
+
+
 # -- SQL
 
 
@@ -458,6 +473,14 @@ def test_the_administration_page_shows_each_user_what_that_user_may_see(visit: V
         expect(section("Refused writes").locator("tbody tr")).to_contain_text(["<img/src=x>"])
         expect(section("Continuous queries").locator("td")).to_contain_text(["hourly", "active", "root"])
         expect(section("TTLs").locator("td")).to_contain_text(["root.cellar", "30 days"])
+        expect(section("Jobs")).to_contain_text("No job")
+        subscriber = JobReporter(session, "mqtt", "<i>hall</i>")
+        subscriber.counts, subscriber.progress = {"bad_messages": 1}, BEGIN
+        subscriber.note_drop("<img/src=y>")
+        assert subscriber.report_now()
+        page.get_by_role("button", name="Refresh").click()
+        expect(section("Jobs").locator("td")).to_contain_text(["<i>hall</i>", "dropping", "bad_messages=1", "<img/src"])
+        expect(section("Problems")).to_contain_text("The mqtt job <i>hall</i> dropped data")
         page.get_by_label("Privileges of carla-1").click()
         expect(section("Users")).to_contain_text("root.lab.**: READ_DATA")
         page.get_by_role("button", name="Log out").click()
@@ -467,6 +490,7 @@ def test_the_administration_page_shows_each_user_what_that_user_may_see(visit: V
         expect(section("Users").locator("td:first-child")).to_have_text(["carla-1"])
         assert not re.search("plant|cellar", page.locator("main").inner_text())
         expect(section("Refused writes")).to_contain_text("No write")
+        expect(section("Jobs")).to_contain_text("No job")
 
 
 # -- users

@@ -4,10 +4,12 @@ import re
 import subprocess
 from contextlib import suppress
 from pathlib import Path
+from time import time_ns
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.gateway import series_metrics
@@ -16,11 +18,15 @@ from tests.nodes.rig import free_ports, one_node, wait_for
 from tests.project.installing import PROJECT
 
 
-def scraped(http, path, headers=ROOT):
-    """The labels and the number of each sample, by metric and measurement."""
+def samples_of(http, path, headers=ROOT):
     answer = http.get("/metrics/series", headers=headers, path=path)
     assert 200 == answer.status, answer.body
-    samples = [each for family in text_string_to_metric_families(answer.body.decode()) for each in family.samples]
+    return [each for family in text_string_to_metric_families(answer.body.decode()) for each in family.samples]
+
+
+def scraped(http, path, headers=ROOT):
+    """The labels and the number of each sample of a series, by metric and measurement."""
+    samples = [each for each in samples_of(http, path, headers) if each.name != "iotdb_series_matched"]
     return {(each.name, each.labels["measurement"]): (each.labels, each.value) for each in samples}
 
 
@@ -44,6 +50,40 @@ def test_each_series_has_its_newest_value_and_time(http, database):
     assert 2 == len(scraped(http, f"root.{database}.`kiln-1`.*.n"))
     assert 2 == len(scraped(http, f"root.{database}.kiln*.*.n"))
     assert {} == scraped(http, f"root.{database}.none.*")
+
+
+def numbers(found, metric):
+    return {measurement: value for (name, measurement), (_, value) in found.items() if name == f"iotdb_series_{metric}"}
+
+
+@pytest.mark.parametrize("others", [0, 70])  # Many series take another way through SELECT LAST.
+def test_a_point_in_the_future_hides_no_present_value_and_is_shown(http, database, others):
+    now = time_ns() // 1_000_000
+    lines = [f"m both=-20,only_ahead=1 {now + 7_200_000}", f"m both=5 {now}", f"m nearly=3 {now + 50_000}"]
+    write(http, database, "\n".join(lines + [f"other{number} other=1 1" for number in range(others)]))
+    found = scraped(http, f"root.{database}.**")
+    assert {"both": 5, "nearly": 3} | ({"other": 1} if others else {}) == numbers(found, "value")
+    assert (now / 1000, {"only_ahead": 1}) == (numbers(found, "time_seconds")["both"], numbers(found, "empty"))
+    assert pytest.approx({"both": 7_200, "only_ahead": 7_200}, abs=600) == numbers(found, "ahead_seconds")
+
+
+def test_a_series_whose_points_have_expired_is_empty(http, session, database):
+    write(http, database, "kiln-1 gone.1=1 1000\nkiln-1 fresh=2")
+    session.execute(f"SET TTL TO root.{database} 3600000")
+    found = scraped(http, f"root.{database}.**")
+    assert ({"fresh": 2}, {"gone.1": 1}) == (numbers(found, "value"), numbers(found, "empty"))
+
+
+def test_an_empty_series_is_found_by_its_alias(http, session, database):
+    session.execute(f"CREATE TIMESERIES root.{database}.d.s1(temperature) DOUBLE")
+    assert {"s1": 1} == numbers(scraped(http, f"root.{database}.*.temperature"), "empty")
+
+
+def test_each_path_has_the_number_of_its_series(http, database):
+    write(http, database, "m a=1,b=2 1")
+    for path, count in ((f"root.{database}.**", 2), (f"root.{database}.none.*", 0)):
+        matched = [(each.labels, each.value) for each in samples_of(http, path) if each.name == "iotdb_series_matched"]
+        assert [({"path": path}, count)] == matched
 
 
 def test_any_tag_becomes_a_label_of_its_own(http, database):
@@ -117,14 +157,29 @@ def test_promtool_tests_the_example_rules():
 
 @pytest.mark.process
 @pytest.mark.long
-def test_prometheus_raises_both_alarms_with_the_configuration_of_the_manual(http, session, tmp_path):
+def test_prometheus_raises_the_alarms_with_the_configuration_of_the_manual(http, session, tmp_path):
+    next_year = time_ns() // 1_000_000 + 365 * 86_400_000
     write(http, "plant", "freezer1 temperature=-9\nfreezer2 temperature=-18\nkiln temperature=800 1000")
+    write(http, "plant", f"freezer1 temperature=-20 {next_year}\nfreezer2 temperature=20 {next_year}")
+    write(http, "plant", "expired temperature=20 1000")
+    session.execute("SET TTL TO root.plant.expired 3600000")
+    subscriber = JobReporter(session, "mqtt", "hall")
+    subscriber.note_drop("not JSON")
+    subscriber.note_waiting("no privilege")
+    assert subscriber.report_now()
+    assert JobReporter(session, "mqtt", "cellar", interval_s=0.001).report_now()
     page = (PROJECT / "docs" / "alarms.md").read_text()
     for statement in re.findall(r"(?m)^(?:CREATE USER|GRANT) .*", page):
         session.execute(statement)
     (tmp_path / "password").write_text("change-me")
-    (tmp_path / "alarms.yml").write_text((EXAMPLES / "alarms.yml").read_text().replace("for: 5m", "for: 1s"))
+    for name in ("alarms.yml", "alerts.yml"):
+        (tmp_path / name).write_text(re.sub(r"for: (5|15)m", "for: 1s", (EXAMPLES / name).read_text()))
     config = re.search(r"(?s)```yaml\n(.*?)```", page)[1].partition("alerting:")[0]
+    more_jobs = (
+        "  - {job_name: plant-without-login, metrics_path: /metrics/series, static_configs: [{targets: []}]}\n"
+        "  - {job_name: iotdb-cluster, static_configs: [{targets: []}]}\n"
+    )
+    config = config.replace("rule_files: [", f"{more_jobs}rule_files: [alerts.yml, ")
     config = re.sub(r"targets: \[.*?\]", f'targets: ["{http.url.removeprefix("http://")}"]', config)
     config = config.replace("/etc/prometheus/iotdb-password", str(tmp_path / "password")).replace("15s", "1s")
     (tmp_path / "prometheus.yml").write_text(config)
@@ -135,18 +190,31 @@ def test_prometheus_raises_both_alarms_with_the_configuration_of_the_manual(http
         with suppress(OSError):
             answer = Http(f"http://127.0.0.1:{port}").get("/api/v1/alerts", headers={})
             alerts = answer.json["data"]["alerts"] if answer.status == 200 else []
+            labels = [each["labels"] for each in alerts if each["state"] == "firing"]
             return {
-                (each["labels"]["alertname"], each["labels"].get("device"))
-                for each in alerts
-                if each["state"] == "firing"
+                (each.get("kind", each["alertname"]), each.get("device") or each.get("subject") or each.get("job"))
+                for each in labels
             }
         return set()
 
-    expected = {("FreezerTooWarm", "root.plant.freezer1"), ("SensorSilent", "root.plant.kiln")}
+    expected = {
+        ("FreezerTooWarm", "root.plant.freezer1"),
+        ("SensorSilent", "root.plant.kiln"),
+        ("SensorSilent", "root.plant.expired"),
+        ("SensorAhead", "root.plant.freezer1"),
+        ("SensorAhead", "root.plant.freezer2"),
+        ("SeriesMissing", "plant-without-login"),
+        ("ScrapeFailed", "plant-without-login"),
+        ("job_waiting", "job mqtt hall"),
+        ("job_dropping", "job mqtt hall"),
+        ("job_silent", "job mqtt cellar"),
+    }
     with (tmp_path / "log").open("w") as log:
         process = subprocess.Popen(["prometheus", *options], cwd=tmp_path, stdout=log, stderr=log)
     try:
-        assert wait_for(lambda: firing() == expected, "both alarms fire, and no other")
+        assert wait_for(lambda: firing() == expected, "these alarms fire, and no other")
     finally:
         process.terminate()
         process.wait()
+        for name in ("hall", "cellar"):
+            session.execute(f"DROP JOB mqtt {name}")

@@ -1,4 +1,4 @@
-// Page "Admin": problems, refused writes, the last backup, continuous queries, TTLs and users. It only reads.
+// Page "Admin": problems, jobs, refused writes, the last backup, continuous queries, TTLs and users. It only reads.
 // All statements run with the login of the user, so the nodes decide what that user may see.
 
 import { isAbort, request, run, toNs, user } from "./api.js";
@@ -11,11 +11,13 @@ import { listing, rowCount } from "./table.js";
 const REFRESH_MS = 30000;
 const ROWS_MAX = 200;
 const NO_PERMISSION = 803;
+const TROUBLES = new Set(["SILENT", "WAITING", "DROPPING"]);
 const TTL_UNITS = [["day", 864e5], ["hour", 36e5], ["minute", 6e4], ["second", 1e3], ["millisecond", 1]];
 
 // Each section has a title, and a function that loads its content.
 const SECTIONS = {
   problems: ["Problems", problems],
+  jobs: ["Jobs", jobs],
   refusals: ["Refused writes", refusals],
   backup: ["Last backup", backup],
   queries: ["Continuous queries", queries],
@@ -78,6 +80,22 @@ const samplesOf = ({ nodes }, name) => Object.values(nodes).flatMap(({ samples }
 
 async function problems({ cluster }) {
   return problemList((await cluster).cluster.problems);
+}
+
+async function jobs({ signal }) {
+  const { rows, notes } = await rowsOf("SHOW JOBS", signal);
+  if (!rows.length) return plain("No job that you may see has reported. An MQTT subscriber reports if it has a --client-id.");
+  const momentOf = (iso) => moment(BigInt(Date.parse(iso)) * 1000000n);
+  const incident = (label, text, iso) => iso !== null && h("p", { class: "long" }, h("b", {}, label), " ", momentOf(iso), `: ${text ?? ""}`);
+  const jobRow = (row) => [
+    [h("b", { class: "long" }, row.Name), h("small", {}, ` ${row.Kind}, as ${row.User}`)],
+    [h("span", { class: TROUBLES.has(row.State) ? "problem" : "" }, row.State.toLowerCase()), row.Reason && h("p", { class: "long" }, row.Reason)],
+    momentOf(row.LastReport),
+    row.Progress === null ? "–" : momentOf(row.Progress),
+    h("span", { class: "long" }, row.Counts ?? "–"),
+    row.LastDropTime === null && row.LastFaultTime === null ? "–" : [incident("Dropped", row.LastDrop, row.LastDropTime), incident("Fault", row.LastFault, row.LastFaultTime)],
+  ];
+  return [...notes, listing(["Job", "State", "Last report", "Done up to", "Counts", "Last errors"], rows.map(jobRow))];
 }
 
 async function refusals({ signal }) {

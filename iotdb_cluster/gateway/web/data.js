@@ -5,7 +5,7 @@ import { download, isAbort } from "./api.js";
 import { COLORS, Chart } from "./chart.js";
 import { failed, h, icon, loading, number, redraw } from "./dom.js";
 import { namesOf, selectOf, sqlPath } from "./paths.js";
-import { countOf, describe, trackOf, unitOf } from "./points.js";
+import { countOf, describe, newestTime, trackOf, unitOf } from "./points.js";
 import { between, endSql, endText, isLive, parseEnd, rangeBar, resolve } from "./range.js";
 import { Tree } from "./tree.js";
 
@@ -64,8 +64,10 @@ export function dataPage(place, signal) {
   async function newestRange(series, signal) {
     // The legend will show the error of a series that cannot be read.
     const found = await Promise.allSettled(series.map(({ names }) => describe(names, signal)));
-    const { first, last } = found.find(({ value }) => value && value.last !== null)?.value ?? {};
-    if (last === undefined) return range ?? LAST_HOUR;
+    const at = found.findIndex(({ value }) => value && value.last !== null);
+    if (at < 0) return range ?? LAST_HOUR;
+    const { first, last: farthest } = found[at].value;
+    const last = farthest > Date.now() ? (await newestTime(series[at].names, signal)) ?? farthest : farthest;
     return Math.abs(Date.now() - last) < HOUR ? LAST_HOUR : around(Math.max(first, last - WEEK), last);
   }
 

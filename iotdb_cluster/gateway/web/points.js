@@ -11,6 +11,8 @@ const CHANGES_MAX = 5000;
 const CHANGE_POINTS_MAX = 200000; // The node reads all points into memory to find the changes.
 const EXTENT = ["min_time", "max_time", "count"];
 const CAST_AVG = "avg of decimals"; // Slower than avg, which refuses integers beyond 2^53.
+// A later point is in the future, and must not hide the present value. Clocks of devices may be a little ahead.
+export const END_OF_PRESENT = "now() + 1m";
 
 function select(names, functions, rest, options) {
   const path = belowRoot(names);
@@ -29,6 +31,12 @@ export async function describe(names, signal) {
   return { type: result.types[2], first, last };
 }
 
+// The time of the newest point that is not in the future, in milliseconds; null without one.
+export async function newestTime(names, signal) {
+  const [time] = firstRow(await select(names, ["max_time"], `WHERE time <= ${END_OF_PRESENT}`, { signal }));
+  return time === null ? null : toMs(time);
+}
+
 export const countOf = async (names, range, signal) => firstRow(await select(names, ["count"], within(range), { signal }))[0] ?? 0;
 
 // The attribute `unit` of a series. It is empty if there is none, or if the user may not see the schema.
@@ -40,7 +48,7 @@ export async function unitOf(names, signal) {
 
 // The usual interval of the newest points in milliseconds, or 0 if it is unknown.
 export async function newestInterval(names, signal) {
-  const { times } = await select(names, [""], `ORDER BY time DESC LIMIT ${NEIGHBOURS + 1}`, { signal });
+  const { times } = await select(names, [""], `WHERE time <= ${END_OF_PRESENT} ORDER BY time DESC LIMIT ${NEIGHBOURS + 1}`, { signal });
   return usualInterval((times ?? []).map(toMs).reverse());
 }
 

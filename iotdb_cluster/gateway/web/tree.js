@@ -4,7 +4,7 @@ import { NUMERIC, isAbort, request, run, toNs, typed } from "./api.js";
 import { ago, counted, debounced, empty, failed, h, icon, loading, number, redraw, sideBar, time } from "./dom.js";
 import { OUTAGE_FACTOR } from "./outages.js";
 import { belowRoot, namesOf, sqlPath } from "./paths.js";
-import { newestInterval } from "./points.js";
+import { END_OF_PRESENT, newestInterval } from "./points.js";
 import { valueText } from "./table.js";
 
 const REFRESH_MS = 5000;
@@ -48,7 +48,8 @@ export class Tree {
   constructor({ onChoose, signal, showsTypes = false }) {
     Object.assign(this, { onChoose, signal, showsTypes });
     this.listings = new Map();
-    this.newest = new Map();
+    this.newest = new Map(); // by path: the newest point that is not in the future
+    this.ahead = new Map(); // by path: the last one of the points in the future
     this.intervals = new Map(); // by path: {ms, ns}, the usual interval and the newest time when it was measured
     this.colors = new Map();
     this.matches = null;
@@ -109,7 +110,7 @@ export class Tree {
       if (listing.error) throw listing.error;
       const series = listing.rows.filter((row) => row.is_series);
       await this.loadNewest(series);
-      const found = series.find(({ path }) => NUMERIC.has(this.newest.get(path)?.type));
+      const found = series.find(({ path }) => NUMERIC.has(this.typeOf(path)));
       if (found) return found.names;
       waiting.unshift(...listing.rows.filter((row) => !row.is_series).map(({ path }) => path));
     }
@@ -168,21 +169,30 @@ export class Tree {
     const color = this.colors.get(row.path);
     const cell = h("span", { class: "value" });
     const age = h("span", { class: "age" });
-    this.cells.push({ row, cell, age });
-    this.fill({ row, cell, age });
+    const mark = h("span", { class: "ahead" });
+    this.cells.push({ row, cell, age, mark });
+    this.fill({ row, cell, age, mark });
     return h("button", { ...common, class: "series", "aria-selected": String(Boolean(color)), onclick: () => this.onChoose(row.names) },
-      h("i", { class: "dot", style: color ? { background: color, "border-color": color } : {} }), name, cell, age);
+      h("i", { class: "dot", style: color ? { background: color, "border-color": color } : {} }), name, cell, age, mark);
   }
 
-  fill({ row, cell, age }) {
+  typeOf(path) { return (this.newest.get(path) ?? this.ahead.get(path))?.type; }
+
+  fill({ row, cell, age, mark }) {
+    if (this.showsTypes) {
+      cell.textContent = this.typeOf(row.path) ?? "";
+      return;
+    }
     const point = this.newest.get(row.path);
-    if (!point) return;
-    const shown = NUMERIC.has(point.type) ? number(typed(point.text, point.type)) : valueText(point.text, point.type);
-    cell.textContent = this.showsTypes ? point.type : shown;
-    cell.title = `${point.text}, ${ago(point.ns)} (${time(point.ns)})`;
-    const isOld = !this.showsTypes && this.isOld(row.path);
+    const shown = point && (NUMERIC.has(point.type) ? number(typed(point.text, point.type)) : valueText(point.text, point.type));
+    cell.textContent = shown ?? "";
+    cell.title = point ? `${point.text}, ${ago(point.ns)} (${time(point.ns)})` : "";
+    const isOld = Boolean(point) && this.isOld(row.path);
     cell.classList.toggle("old", isOld);
     age.textContent = isOld ? ago(point.ns) : "";
+    const future = this.ahead.get(row.path);
+    mark.textContent = future ? "ahead" : "";
+    mark.title = future ? `This series has points in the future, up to ${time(future.ns)}. Check the clock and the time zone of its device.` : "";
   }
 
   // A value counts as old until the interval of its series is known.
@@ -231,7 +241,13 @@ export class Tree {
 
   async loadNewest(rows) {
     if (!rows.length) return;
-    const { times, columns: [paths, texts, types] } = await run(`SELECT LAST ${rows.map(({ names }) => belowRoot(names)).join(", ")} FROM root`, { signal: this.signal });
-    paths?.forEach((path, at) => this.newest.set(sqlPath(namesOf(path)), { text: texts[at].slice(0, 200), type: types[at], ns: toNs(times[at]) }));
+    const selection = `SELECT LAST ${rows.map(({ names }) => belowRoot(names)).join(", ")} FROM root`;
+    const load = async (points, comparison) => {
+      const { times, columns: [paths, texts, types] } = await run(`${selection} WHERE time ${comparison} ${END_OF_PRESENT}`, { signal: this.signal });
+      // Points may have been deleted, or may no longer be in the future.
+      rows.forEach(({ path }) => points.delete(path));
+      paths?.forEach((path, at) => points.set(sqlPath(namesOf(path)), { text: texts[at].slice(0, 200), type: types[at], ns: toNs(times[at]) }));
+    };
+    await Promise.all([load(this.newest, "<="), load(this.ahead, ">")]);
   }
 }
