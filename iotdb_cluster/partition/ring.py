@@ -1,6 +1,7 @@
 """The ring: nodes in the order of their identifiers. A group is a header and the nodes after it."""
 
-from collections.abc import Iterable
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 
 from iotdb_cluster.errors import MalformedInput
@@ -14,6 +15,12 @@ def ring_order(nodes: Iterable[Node]) -> tuple[Node, ...]:
         if before.identifier == after.identifier:
             raise MalformedInput(f"two nodes have the identifier {before.identifier}: {before} and {after}")
     return ordered
+
+
+def identifiers_from(ring: Sequence[NodeId], header: NodeId, replica_num: int) -> tuple[NodeId, ...]:
+    """The first `replica_num` nodes from the header's place on. The header itself need not be on this ring."""
+    first = bisect_left(ring, header)
+    return tuple(ring[(first + step) % len(ring)] for step in range(min(replica_num, len(ring))))
 
 
 def replicas_from(ring: tuple[Node, ...], header: NodeId, replica_num: int) -> tuple[Node, ...]:

@@ -4,11 +4,11 @@ The ring says which members a group should have. Reports say which members it ha
 changes its members.
 """
 
-from bisect import bisect_left
 from dataclasses import dataclass, replace
 from functools import cached_property
 
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
+from iotdb_cluster.partition.ring import identifiers_from
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
@@ -94,10 +94,7 @@ class Roster:
     def _find_wanted(self, header: NodeId) -> frozenset[NodeId] | None:
         if header in self.leaving and not self.table.slots_of(header):
             return None
-        ring = self.staying
-        first = bisect_left(ring, header)
-        count = min(self.table.replica_num, len(ring))
-        return frozenset(ring[(first + step) % len(ring)] for step in range(count))
+        return frozenset(identifiers_from(self.staying, header, self.table.replica_num))
 
     def is_settled_group(self, record: GroupRecord) -> bool:
         """True if the group has the members that it should have."""

@@ -1,0 +1,209 @@
+"""Chooses places on the ring, so that each group spans zones (docs/internals/life-cycle.md, "Zones").
+
+A group is a header and the next nodes on the ring, and the ring is sorted by identifier. So a new node chooses its
+neighbours by the range from which it draws its identifier. No log entry depends on these functions: a later release
+may choose differently.
+"""
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from fractions import Fraction
+from functools import lru_cache
+from itertools import pairwise, permutations
+from typing import NamedTuple
+
+from iotdb_cluster.types.identity import NodeId
+
+IDENTIFIERS = range(1, 2**31)
+
+LEAST_REPLICAS = 3
+"""Fewer replicas survive the loss of no node. Places are then chosen for this number, which the cluster may get."""
+
+LEAST_GAP = 64
+"""A narrower gap between two nodes is never offered, because removed nodes may have used up its identifiers."""
+
+Order = tuple[str, ...]
+"""The zones of the nodes, in the order of the ring."""
+
+
+class Place(NamedTuple):
+    identifier: NodeId
+    zone: str
+
+
+def order_of(ring: Iterable[Place]) -> Order:
+    return tuple(place.zone for place in sorted(ring))
+
+
+# -- judging a ring
+
+
+def groups_of(order: Order, replica_num: int) -> list[Order]:
+    """The zones of the members of each data group."""
+    size = min(replica_num, len(order))
+    return [(order + order)[first : first + size] for first in range(len(order))]
+
+
+def vital_zones(members: Sequence[str]) -> list[str]:
+    """The zones without which a group with members in these zones has no majority."""
+    return sorted(zone for zone, count in Counter(members).items() if 2 * count >= len(members))
+
+
+def is_safe(order: Order, replica_num: int) -> bool:
+    """True if every group survives the loss of any one zone. That includes the meta group, which has all nodes."""
+    return not any(map(vital_zones, (order, *groups_of(order, replica_num))))
+
+
+class _Rating(NamedTuple):
+    """A better ring compares as less."""
+
+    is_unsafe: bool
+    misplaced: int
+    unsafe_groups: int
+    crowding: Fraction
+
+
+def _rating(order: Order, replica_num: int) -> _Rating:
+    unsafe = sum(bool(vital_zones(group)) for group in groups_of(order, max(replica_num, LEAST_REPLICAS)))
+    distances = ((order + order).index(zone, at + 1) - at for at, zone in enumerate(order))
+    return _Rating(unsafe > 0, _misplaced(order), unsafe, sum((Fraction(1, each) for each in distances), Fraction()))
+
+
+def _misplaced(order: Order) -> int:
+    """With up to three zones: how many nodes must move before further nodes can complete the ring A, B, C, A, B, C.
+
+    No other ring of three zones is safe. To count only the unsafe groups would lead into rings that no later node
+    can repair.
+    """
+    counts = Counter(order)
+    if not 1 < len(counts) <= LEAST_REPLICAS:
+        return 0
+    rounds = max(counts.values())
+    return len(order) - max(_common_length(order, each * rounds) for each in permutations(counts))
+
+
+def _common_length(first: Order, second: Order) -> int:
+    """The length of the longest common subsequence."""
+    lengths = [0] * (len(second) + 1)
+    for zone in first:
+        before, lengths = lengths, [0]
+        for at, other in enumerate(second):
+            lengths.append(before[at] + 1 if zone == other else max(before[at + 1], lengths[at]))
+    return lengths[-1]
+
+
+def _inserted(order: Order, position: int, zone: str) -> Order:
+    return (*order[:position], zone, *order[position:])
+
+
+# -- a node that joins
+
+
+def best_range(ring: Sequence[Place], zone: str, replica_num: int) -> range:
+    """The identifiers from which a new node in this zone should draw: the middle half of the widest best gap."""
+    order = order_of(ring)
+    bounds = (IDENTIFIERS.start - 1, *sorted(place.identifier for place in ring), IDENTIFIERS.stop)
+    gaps = [range(max(low + 1, IDENTIFIERS.start), high) for low, high in pairwise(bounds)]
+    position = min(
+        (at for at, gap in enumerate(gaps) if len(gap) >= LEAST_GAP),
+        key=lambda at: (_rating(_inserted(order, at, zone), replica_num), -len(gaps[at])),
+    )
+    return _middle_half(gaps[position])
+
+
+def is_best_place(ring: Sequence[Place], new: Place, replica_num: int) -> bool:
+    """True if no other identifier would give a better ring."""
+    order, identifiers = order_of(ring), sorted(place.identifier for place in ring)
+    own, best = (
+        _rating(_inserted(order, bisect_left(identifiers, identifier), new.zone), replica_num)
+        for identifier in (new.identifier, best_range(ring, new.zone, replica_num).start)
+    )
+    return own <= best
+
+
+def _middle_half(gap: range) -> range:
+    """This leaves room for later nodes on both sides."""
+    return gap[len(gap) // 4 : len(gap) - len(gap) // 4]
+
+
+# -- the bootstrap
+
+
+def first_order(zones: Sequence[str], replica_num: int) -> Order:
+    """The best ring that is found for the seed nodes of a new cluster."""
+    counts = Counter(zones)
+    largest_first = sorted(zones, key=lambda zone: (-counts[zone], zone))
+    rounds = max(counts.values())
+    # Deal the nodes into rounds, like cards, so that no round has a zone twice.
+    dealt = tuple(zone for first in range(rounds) for zone in largest_first[first::rounds])
+    return _improved(dealt, replica_num)[0]
+
+
+def seed_ranges(zones: Sequence[str], replica_num: int) -> list[range]:
+    """The identifiers that each seed node may have. All of them compute this, from the same order of `zones`."""
+    if len(zones) <= LEAST_REPLICAS or len(set(zones)) in (1, len(zones)):
+        return [IDENTIFIERS] * len(zones)  # All rings are alike.
+    width = len(IDENTIFIERS) // len(zones)
+    free = [
+        (zone, _middle_half(IDENTIFIERS[at * width : (at + 1) * width]))
+        for at, zone in enumerate(first_order(zones, replica_num))
+    ]
+    return [free.pop([each for each, _ in free].index(zone))[1] for zone in zones]
+
+
+# -- repairing a ring
+
+
+def nodes_to_move(ring: Sequence[Place], replica_num: int) -> list[NodeId] | None:
+    """The nodes that make the ring safe if they join again, in this order. None if that is not enough."""
+    order, moved = _improved(order_of(ring), replica_num)
+    return [sorted(ring)[at].identifier for at in moved] if is_safe(order, replica_num) else None
+
+
+@lru_cache(maxsize=16)  # A gateway judges the same ring every few seconds.
+def _improved(order: Order, replica_num: int) -> tuple[Order, tuple[int, ...]]:
+    """Move nodes to their best places until the ring is safe, or no move helps. Also returns their first positions."""
+    origins, moved = list(range(len(order))), []
+    while (move := _next_move(order, replica_num)) is not None:
+        source, target, order = move
+        moved.append(origins.pop(source))
+        origins.insert(target, moved[-1])
+    return order, tuple(dict.fromkeys(moved))
+
+
+def _next_move(order: Order, replica_num: int) -> tuple[int, int, Order] | None:
+    """The position of a node that has a better place, that place, and the ring afterwards."""
+    present = _rating(order, replica_num)
+    if not present.is_unsafe:
+        return None
+    rests = [order[:at] + order[at + 1 :] for at in range(len(order))]
+    # The node whose absence helps most comes first. The rest of a ring may well be unsafe until the node is back.
+    for source in sorted(range(len(order)), key=lambda at: _rating(rests[at], replica_num)[1:]):
+        rings = [_inserted(rests[source], at, order[source]) for at in range(len(order))]
+        rating, target = min((_rating(each, replica_num), at) for at, each in enumerate(rings))
+        if rating < present:
+            return source, target, rings[target]
+    return None
+
+
+def nodes_to_add(zones: Sequence[str], replica_num: int) -> tuple[Counter[str], list[int]]:
+    """The fewest further nodes with which a safe ring exists: for the present zones, and for each new zone.
+
+    A zone may have only a minority of each group. So its share of all nodes must not exceed that share of a group.
+    """
+    replica_num = max(replica_num, LEAST_REPLICAS)
+    minority = (replica_num - 1) // 2
+    present = Counter(zones)
+    largest = max(present.values())
+    added, new = Counter[str](), list[int]()
+    total = max(replica_num, -(-largest * replica_num // minority))
+    for _ in range(total - len(zones)):
+        smallest = min(sorted(present), key=lambda zone: present[zone] + added[zone])
+        if present[smallest] + added[smallest] < max(largest, minority):
+            added[smallest] += 1
+        elif new and new[-1] < max(largest, minority):
+            new[-1] += 1
+        else:
+            new.append(1)
+    return added, new
