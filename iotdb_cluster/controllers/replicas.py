@@ -76,11 +76,25 @@ class ReplicaController:
         """The number of replicas then. A repaired one comes back later."""
         self._ending: set[GroupId] = set()
         """Groups whose files are being deleted. They can't be made again yet."""
+        self._is_starting = False
+        """True from a start with an existing directory until the replicas follow the meta log."""
 
     @property
     def disputed_groups(self) -> tuple[NodeId, ...]:
         """The replicas that cannot be dropped, because no majority decides between two histories. For any thread."""
         return tuple(sorted(map(NodeId, self._replica_check.disputed)))
+
+    def begin_cold_start(self) -> None:
+        """The node has opened a directory of its cluster, which may be an old copy like those of all other nodes."""
+        self._is_starting = True
+        for member in (self._cluster.member, *self._groups):
+            if member is not None:
+                self._await_all_nodes(member.raft)
+
+    def _await_all_nodes(self, raft: Raft) -> None:
+        meta = self._cluster.member
+        nodes = None if meta is None else meta.raft.membership
+        raft.begin_cold_start(() if nodes is None else nodes.members, 0)
 
     def reconcile(self) -> None:
         """Make and drop replicas, once this node has applied what was committed before its start."""
@@ -101,6 +115,7 @@ class ReplicaController:
                 is_done = is_done and not must_wait
                 if not must_wait:
                     self._make(record)
+        self._is_starting = False
         for member in self._groups:
             is_done = self._is_settled(roster, member) and is_done
         self._reconciled, self._reconciled_count = roster if is_done else None, len(self._groups)
@@ -130,6 +145,9 @@ class ReplicaController:
             member = self._maker.bootstrapped_data_group(record.header, Membership(record.initial_members))
         else:
             member = self._maker.joined_data_group(record.header)
+        if self._is_starting:
+            # The group may be newer than the copy that this node has started from. Then another copy has its entries.
+            self._await_all_nodes(member.raft)
         self._groups.add(member)
         meta_context = self._context_changed()
         if meta_context is not None:

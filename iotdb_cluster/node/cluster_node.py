@@ -266,6 +266,8 @@ class ClusterNode:
             if group != META_GROUP and self._recovered[group].present:
                 header = self.find(NodeId(group)) or Node("", 0, NodeId(group), 0)
                 self._open_data_group(group, header)
+        if identity.cluster_id is not None:
+            self._replicas.begin_cold_start()
         # Record the start only now. Otherwise, refused starts would fill the list that `hello` sends.
         self._identity.record_start(self.context.draw(0, MAX_IDENTIFIER), address)
         log.info("node_opened", node=str(self.context.me), groups=len(self.groups), blind=identity.cluster_id is None)

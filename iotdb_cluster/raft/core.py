@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import assert_never
 
+from iotdb_cluster.raft.cold_start import ColdStart
 from iotdb_cluster.raft.effects import Effect, Refusal, Refused, Reply, Role, RoleChanged, Send
 from iotdb_cluster.raft.election import Ballot, LeaderWatch, judge, refusal_before_term
 from iotdb_cluster.raft.events import (
@@ -87,6 +88,7 @@ class Raft(RaftView):
         self._leadership: Leadership | None = None
         self._ballot: Ballot | None = None
         self._offer: Offer | None = None
+        self._cold_start: ColdStart | None = None
         self._is_stopping = False
         self._announced: tuple[Role, Term, NodeId | None] = (Role.FOLLOWER, self.term, None)
         self._election_deadline_ms = 0
@@ -98,6 +100,10 @@ class Raft(RaftView):
         self._state.checks_logs = True
         for progress in self.progress.values():
             progress.require_check()
+
+    def begin_cold_start(self, nodes: Iterable[NodeId], wait_ms: int) -> None:
+        """The node has started from its disk. Until this member hears a leader, it waits for `nodes` to campaign."""
+        self._cold_start = ColdStart(self._state, nodes, wait_ms)
 
     def set_needs_every_node(self, is_needed: bool) -> None:
         """While other groups need every node, a voter that has lost entries gets them again instead of stopping."""
@@ -298,6 +304,8 @@ class Raft(RaftView):
         self._ballot = Ballot(request)
         membership = state.membership
         voters = membership.all_voters if membership is not None else frozenset()
+        if pre and self._cold_start is not None:
+            voters |= self._cold_start.peers
         for voter in sorted(voters - {state.me}):
             # Our own vote must be durable before anybody counts it.
             state.emit(Send(voter, request, durable=not pre))
@@ -306,6 +314,8 @@ class Raft(RaftView):
 
     def _vote_answered(self, peer: NodeId, message: VoteRequest, verdict: Verdict) -> None:
         if self._ballot is not None and message == self._ballot.request:
+            if self._cold_start is not None:
+                self._cold_start.note_answer(peer, verdict)
             # The request was sent after our own vote was durable.
             self._ballot.note(self._state.me, Verdict.AGREE)
             self._count_vote(peer, verdict)
@@ -316,14 +326,14 @@ class Raft(RaftView):
             return
         ballot.note(voter, verdict)
         if self._state.has_quorum(ballot.granted):
-            if ballot.request.pre:
-                self._ask_for_votes(pre=False)
-            else:
+            if not ballot.request.pre:
                 self._become_leader()
+            elif self._cold_start is None or self._cold_start.allows_campaign():
+                self._ask_for_votes(pre=False)
 
     def _become_leader(self) -> None:
         state = self._state
-        self._ballot = None
+        self._ballot = self._cold_start = None
         state.role, state.leader = Role.LEADER, state.me
         self._watch.heard(state.now_ms)
         self._leadership = Leadership(state)
@@ -336,7 +346,9 @@ class Raft(RaftView):
         state = self._state
         if self._leadership is not None and self._leadership.has_contact(state.settings.election_timeout_min_ms):
             self._watch.heard(state.now_ms)
-        verdict = refusal_before_term(state, self._watch, request)
+        verdict = None if self._cold_start is None else self._cold_start.compare(request)
+        if verdict is None:
+            verdict = refusal_before_term(state, self._watch, request)
         if verdict is None:
             if not request.pre and request.term > state.term:
                 self._adopt_term(request.term)
@@ -380,6 +392,7 @@ class Raft(RaftView):
         if state.role is not Role.FOLLOWER or self._ballot is not None:
             self._become_follower(None)
         state.leader = leader if leader is not None else state.leader
+        self._cold_start = None
         self._watch.heard(state.now_ms)
         self._reset_election_timer()
         return True

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from iotdb_cluster.raft.cold_start import ColdStart
 from iotdb_cluster.raft.effects import Role
 from iotdb_cluster.raft.election import LeaderWatch
 from iotdb_cluster.raft.events import Answered, CallFailed
@@ -24,6 +25,7 @@ class RaftView:
     _follower: Follower
     _leadership: Leadership | None
     _offer: Offer | None
+    _cold_start: ColdStart | None
     _election_deadline_ms: int
 
     @property
@@ -114,6 +116,12 @@ class RaftView:
     def has_heard_leader(self) -> bool:
         """True once a leader was heard since the start. Until then this member serves no requests."""
         return self._watch.has_heard_leader
+
+    @property
+    def awaited_nodes(self) -> frozenset[NodeId]:
+        """The silent nodes for which the first election after the start waits. Any thread may ask."""
+        cold_start = self._cold_start
+        return frozenset() if cold_start is None else cold_start.awaited
 
     @property
     def has_committed_own_term(self) -> bool:
