@@ -41,17 +41,17 @@ def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
                 f"header Accept with {CSV} or {ARROW}, which have no limit"
             )
         if result.has_time:
-            times.append(_json_items(page.times.tolist()))
+            times.append(json_items(page.times.tolist()))
             size += len(times[-1])
         for texts, column, type_name in zip(columns, page.columns, result.type_names, strict=True):
-            texts.append(_json_items(_json_values(column.to_list(), type_name, has_bytes=result.keeps_bytes)))
+            texts.append(json_items(_json_values(column.to_list(), type_name, has_bytes=result.keeps_bytes)))
             size += len(texts[-1])
         if size > JSON_MAX_BYTES:
             raise TooManyRows(
                 f"the result has more than {JSON_MAX_BYTES} bytes of JSON: use LIMIT, or send the header Accept with "
                 f"{CSV} or {ARROW}, which have no limit"
             )
-    return _json_list(times), _json_list(list(map(_json_list, columns)) if row_count else [])
+    return json_list(times), json_list(list(map(json_list, columns)) if row_count else [])
 
 
 def _json_values(values: list[Any], type_name: str, *, has_bytes: bool) -> list[Any]:
@@ -105,10 +105,10 @@ def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schem
     )
 
 
-def _json_items(values: list[Any]) -> str:
+def json_items(values: list[Any]) -> str:
     """The items of a JSON list, without its brackets."""
     return json.dumps(values, ensure_ascii=False, separators=(",", ":"))[1:-1]
 
 
-def _json_list(parts: list[str]) -> str:
+def json_list(parts: list[str]) -> str:
     return f"[{','.join(parts)}]"

@@ -20,7 +20,7 @@ from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.gateway.console.statements import exact_number
 from iotdb_cluster.gateway.requests import Call, ErrorResponse, HttpRefused, StreamedResponse
 from iotdb_cluster.gateway.rest.bodies import field_of, json_of
-from iotdb_cluster.gateway.result_formats import ARROW, CSV, JSON_MAX_BYTES
+from iotdb_cluster.gateway.result_formats import ARROW, CSV, JSON_MAX_BYTES, TooManyRows, json_items, json_list
 from iotdb_cluster.import_export.csv_output import csv_of, written_parts
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import pg_type_of
@@ -31,6 +31,8 @@ from iotdb_cluster.types.gateway_proof import forwarded_for
 ROW_LIMIT = 10_000
 PARAMETERS_MAX_COUNT = 65_535
 ALL_DATABASES = "root"
+_PART_MAX_BYTES = 1 << 20
+"""So much of a result is converted at once. Its JSON may be several times as large."""
 
 _COLUMNS = """
     SELECT table_schema, table_name, column_name, data_type FROM information_schema.columns
@@ -84,7 +86,7 @@ def query(call: Call) -> Response:
         body = json_of(call)
         limit = field_of(body, "row_limit", int, ROW_LIMIT)
         schema, batches = _started(client, body)
-        return JSONResponse(_json_result(schema, batches, limit if limit > 0 else ROW_LIMIT, _time_zone(call)))
+        return _json_result(schema, batches, limit if limit > 0 else ROW_LIMIT, _time_zone(call))
 
 
 def tables(call: Call) -> Response:
@@ -155,23 +157,49 @@ def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bo
     return csv_of(shown, map(shown_table, batches), guard=guard)
 
 
-def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str) -> dict[str, Any]:
-    """At most `limit` rows and about `JSON_MAX_BYTES`, by column. `is_cut` says that the result has more."""
-    columns: list[list[Any]] = [[] for _ in schema]
-    row_count = size = 0
+def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str) -> Response:
+    """At most `limit` rows and `JSON_MAX_BYTES` of values, by column. `is_cut` says that the result has more."""
+    columns: list[list[str]] = [[] for _ in schema]
+    rows_left, bytes_left = limit, JSON_MAX_BYTES
     is_cut = False
     for batch in batches:
-        if is_cut := row_count == limit or size > JSON_MAX_BYTES:
+        taken_count = 0
+        for row_count, texts, size in _json_parts(batch.slice(0, min(rows_left, len(batch))), time_zone, bytes_left):
+            for parts, text in zip(columns, texts, strict=True):
+                parts.append(text)
+            taken_count += row_count
+            bytes_left -= size
+        rows_left -= taken_count
+        if is_cut := taken_count < len(batch):
             break
-        taken = batch.slice(0, limit - row_count)
-        for values, column in zip(columns, taken.columns, strict=True):
-            values += _json_values(column, time_zone)
-        row_count += len(taken)
-        size += taken.nbytes
-        if is_cut := len(taken) < len(batch):
-            break
-    types = [pg_type_of(field.type).sql_name for field in schema]
-    return {"names": schema.names, "types": types, "columns": columns, "is_cut": is_cut}
+    if is_cut and rows_left == limit:
+        raise TooManyRows(
+            f"the first row has more than {JSON_MAX_BYTES} bytes of JSON: select less, or send the header Accept with "
+            f"{CSV} or {ARROW}, which have no limit"
+        )
+    names, types = json_items(schema.names), json_items([pg_type_of(field.type).sql_name for field in schema])
+    values = json_list(list(map(json_list, columns)))
+    text = f'{{"names":[{names}],"types":[{types}],"columns":{values},"is_cut":{json.dumps(is_cut)}}}'
+    return Response(text, media_type="application/json")
+
+
+def _json_parts(batch: pa.RecordBatch, time_zone: str, max_bytes: int) -> Iterator[tuple[int, list[str], int]]:
+    """The first rows that fit into `max_bytes`, in parts. A part is its number of rows, its columns, and its size.
+
+    Only the JSON tells its size: a boolean has one bit in Arrow, and six bytes there.
+    """
+    pending = [batch] if len(batch) else []
+    while pending:
+        part = pending.pop()
+        if len(part) == 1 or part.nbytes <= _PART_MAX_BYTES:
+            texts = [json_items(_json_values(column, time_zone)) for column in part.columns]
+            if (size := sum(len(text.encode()) + len(",") for text in texts)) <= max_bytes:
+                max_bytes -= size
+                yield len(part), texts, size
+                continue
+        if len(part) == 1:
+            return
+        pending += [part.slice(len(part) // 2), part.slice(0, len(part) // 2)]
 
 
 def _json_values(column: pa.Array, time_zone: str) -> list[Any]:

@@ -9,6 +9,7 @@ import pyarrow as pa
 import pytest
 from structlog.testing import capture_logs
 
+from iotdb_cluster.gateway import standard_sql
 from iotdb_cluster.gateway.result_formats import ARROW, CSV
 from tests.gateway.rig import ROOT, gateway
 from tests.nodes.rig import IP, wait_for
@@ -42,6 +43,19 @@ def test_json_has_the_columns_and_rounds_nothing(http):
 def test_a_result_that_fills_the_limit_is_not_cut(http):
     found = http.post(ROUTE, {"sql": "SELECT strokes FROM press", "row_limit": PRESS_ROWS}).json
     assert (PRESS_ROWS, False) == (len(found["columns"][0]), found["is_cut"])
+
+
+@pytest.mark.parametrize(("value", "value_bytes"), [("false", 6), ("repeat(chr(1), 10)", 63), ("'äöü'", 9)])
+def test_json_keeps_its_limit_whatever_a_value_takes_in_arrow(http, monkeypatch, value, value_bytes):
+    monkeypatch.setattr(standard_sql, "JSON_MAX_BYTES", 200_000)
+    found = http.post(ROUTE, {"sql": f"SELECT {value} FROM generate_series(1, 100000)", "row_limit": 10**30}).json
+    assert (200_000 // value_bytes, True) == (len(found["columns"][0]), found["is_cut"])
+
+
+def test_a_row_that_alone_is_too_large_for_json_is_refused(http, monkeypatch):
+    monkeypatch.setattr(standard_sql, "JSON_MAX_BYTES", 100)
+    response = http.post(ROUTE, {"sql": "SELECT repeat('a', 100)"})
+    assert (400, True) == (response.status, CSV in response.json["message"])
 
 
 def test_csv_and_arrow(http):
