@@ -443,6 +443,15 @@ def test_standard_sql_has_its_tables_beside_the_editor_and_a_chart(
         run(page, "SELECT nothing FROM works.press")
         expect(page.get_by_role("alert")).to_contain_text("nothing")
 
+        page.get_by_label("Database", exact=True).select_option("works")
+        run(page, "SELECT count(*) FROM all_devices")
+        expect(page.locator(".answer td")).to_have_text(["500"])
+        page.reload()
+        expect(page.locator(".answer td")).to_have_text(["500"])
+        with page.expect_download() as download:
+            page.get_by_role("button", name="Download CSV").click()
+        assert "500" == download.value.path().read_text().splitlines()[1]
+
 
 # -- administration
 

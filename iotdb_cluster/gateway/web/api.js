@@ -109,7 +109,7 @@ export const download = (sql, name, dialect) => saveResponse("/rest/v2/query", {
 
 // Saves a result as a CSV file. With the guard, a spreadsheet does not take a string such as "=1+1" for a formula.
 export async function saveResponse(path, options, name) {
-  const response = await send("POST", path, { ...options, parameters: { guard: true }, accept: "text/csv" });
+  const response = await send("POST", path, { ...options, parameters: { ...options.parameters, guard: true }, accept: "text/csv" });
   if (!response.headers.get("Content-Type")?.startsWith("text/csv")) await json(response);
   const link = document.createElement("a");
   link.href = URL.createObjectURL(await response.blob());

@@ -1,4 +1,5 @@
-// The two kinds of SQL behind one interface. A statement is {sql, dialect}, and its result is that of `run` in api.js.
+// The two kinds of SQL behind one interface. A statement is {sql, dialect, database}, and its result is that of `run` in
+// api.js. Only standard SQL has a `database`: that of tables without a schema. Without one, all databases count.
 
 import { download, request, run, saveResponse } from "./api.js";
 import { standardTracks, tracksOf } from "./tracks.js";
@@ -18,13 +19,15 @@ const iotdb = {
   tracksOf,
 };
 
+const parametersOf = (database) => (database ? { database } : undefined);
+
 const standard = {
-  async run({ sql }, { limit, signal }) {
-    const result = await request("POST", "/api/standard_sql", { body: { sql, row_limit: limit }, signal });
+  async run({ sql, database }, { limit, signal }) {
+    const result = await request("POST", "/api/standard_sql", { body: { sql, row_limit: limit }, parameters: parametersOf(database), signal });
     const types = result.types.map((type) => SHOWN_TYPES.find(([names]) => names.test(type))?.[1] ?? "TEXT");
     return { ...result, types, typeNames: result.types, hints: [] };
   },
-  download: ({ sql }, name) => saveResponse("/api/standard_sql", { body: { sql } }, name),
+  download: ({ sql, database }, name) => saveResponse("/api/standard_sql", { body: { sql }, parameters: parametersOf(database) }, name),
   onlyReads: () => true, // The PostgreSQL port refuses all writes.
   changesSession: ({ sql }) => /^\s*set\s/i.test(sql),
   tracksOf: standardTracks,
@@ -34,13 +37,13 @@ export const engineOf = (statement) => (isStandard(statement) ? standard : iotdb
 
 // The statements of a text, each with its `offset` in the text. The gateway splits it, because it knows the quotes
 // and comments of each dialect.
-export async function statementsOf({ sql, dialect }, signal) {
-  if (!sql.includes(";")) return [{ sql, dialect, offset: 0 }];
+export async function statementsOf({ sql, dialect, database }, signal) {
+  if (!sql.includes(";")) return [{ sql, dialect, database, offset: 0 }];
   const { statements } = await request("POST", "/api/sql/split", { body: sql, parameters: { dialect }, signal });
   let end = 0;
   return statements.map((each) => {
     const offset = sql.indexOf(each, end);
     end = offset + each.length;
-    return { sql: each, dialect, offset };
+    return { sql: each, dialect, database, offset };
   });
 }

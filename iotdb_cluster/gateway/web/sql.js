@@ -28,28 +28,31 @@ export function forgetStatements() {
   for (const key of ["sql", "sql-draft", "sql-history"]) localStorage.removeItem(key);
 }
 
-// A script is the whole text of the editor with its dialect: {sql, dialect}. A step is the place of one of its statements.
+// A script is the whole text of the editor with its choices: {sql, dialect, database}. A step is the place of one of its statements.
 export function sqlPage(place, signal) {
   const tree = new Tree({ onChoose: insertSeries, signal, showsTypes: true });
   const tables = new Tables({ onChoose: insertColumn, signal });
   const box = h("div", { class: "editor" });
   const button = h("button", { class: "primary", onclick: () => (running ? running.abort() : runScript(typed())), title: "Ctrl+Enter" }, "Run");
   const dialect = h("select", { "aria-label": "Dialect", onchange: followDialect }, Object.entries(DIALECTS).map(([value, text]) => h("option", { value }, text)));
+  const database = h("select", { class: "database", "aria-label": "Database", title: "The database of tables that are named without a schema", onchange: saveDraft });
   const past = h("select", { class: "past", "aria-label": "History" });
   const output = h("div", { class: "output" });
   place.append(tree.element, tables.element, h("div", { class: "content" },
-    h("div", { class: "card" }, box, h("div", { class: "bar" }, button, dialect, past, h("span", { class: "hint" }, "Ctrl+Enter runs, Tab completes"))), output));
+    h("div", { class: "card" }, box, h("div", { class: "bar" }, button, dialect, database, past, h("span", { class: "hint" }, "Ctrl+Enter runs, Tab completes"))), output));
   const editor = sqlEditor(box, { onChange: saveDraft, onRun: () => running || runScript(typed()), tableWords: () => (isStandard(typed()) ? tables.words : null) });
   let running = null;
   let shown = new AbortController(); // It aborts when the output is replaced.
   let isChart = false;
 
-  const typed = () => ({ sql: editor.text.replace(/[;\s]+$/, ""), dialect: dialect.value });
+  const choices = () => ({ dialect: dialect.value, database: isStandard({ dialect: dialect.value }) ? database.value : "" });
+  const typed = () => ({ sql: editor.text.replace(/[;\s]+$/, ""), ...choices() });
   const hasOwnText = () => editor.text.trim() && EXAMPLES.every(({ sql }) => sql !== editor.text);
-  function saveDraft() { localStorage.setItem("sql-draft", JSON.stringify({ sql: HAS_PASSWORD.test(editor.text) ? "" : editor.text, dialect: dialect.value })); }
+  function saveDraft() { localStorage.setItem("sql-draft", JSON.stringify({ sql: HAS_PASSWORD.test(editor.text) ? "" : editor.text, ...choices() })); }
 
   function open(script) {
     dialect.value = Object.hasOwn(DIALECTS, script.dialect) ? script.dialect : "current";
+    drawDatabases(script.database ?? "");
     editor.text = script.sql;
     followDialect();
   }
@@ -57,10 +60,19 @@ export function sqlPage(place, signal) {
   function followDialect() {
     const showsTables = isStandard(typed());
     if (showsTables && !hasOwnText()) editor.text = ""; // The examples are in IoTDB's SQL.
-    if (showsTables) tables.reload();
+    if (showsTables) tables.reload().then(() => drawDatabases(database.value));
+    database.hidden = !showsTables;
     tree.element.hidden = showsTables;
     tables.element.hidden = !showsTables;
     saveDraft();
+  }
+
+  // The chosen database stays in the list even if it is gone, so that an old link fails instead of reading another one.
+  // Its value is its path, because the plain names `root` and `postgres` mean all databases.
+  function drawDatabases(chosen) {
+    const paths = new Set(["", ...(tables.tables ?? []).map(({ schema }) => `root.${schema}`), chosen]);
+    database.replaceChildren(...[...paths].map((value) => h("option", { value }, value.replace(/^root\./, "") || "All databases")));
+    database.value = chosen;
   }
 
   // `query` replaces an editor without a text of the user. Else `source` is inserted after FROM, and `name` elsewhere.
@@ -89,8 +101,8 @@ export function sqlPage(place, signal) {
     drawHistory();
   }
 
-  function save({ sql, dialect }, isStep) {
-    const pairs = [["sql", sql], ["dialect", dialect !== "current" && dialect], ["view", isChart && "chart"]];
+  function save({ sql, dialect, database }, isStep) {
+    const pairs = [["sql", sql], ["dialect", dialect !== "current" && dialect], ["database", database], ["view", isChart && "chart"]];
     remember("sql", HAS_PASSWORD.test(sql) ? [] : pairs, isStep);
   }
 
@@ -202,7 +214,7 @@ export function sqlPage(place, signal) {
     const sql = given.get("sql");
     isChart = given.get("view") === "chart";
     if (sql === null) return open(JSON.parse(localStorage.getItem("sql-draft")) ?? EXAMPLES[0]);
-    open({ sql, dialect: given.get("dialect") });
+    open({ sql, dialect: given.get("dialect"), database: given.get("database") });
     runScript(typed(), { isFromLink: true });
   }
 
