@@ -23,6 +23,9 @@ LEAST_REPLICAS = 3
 LEAST_GAP = 64
 """A narrower gap between two nodes is never offered, because removed nodes may have used up its identifiers."""
 
+SUCCESSOR_GAP = 2**16
+"""A node that replaces another one stays so near to it, and leaves the rest of the gap to its own successors."""
+
 Order = tuple[str, ...]
 """The zones of the nodes, in the order of the ring."""
 
@@ -100,8 +103,33 @@ def _inserted(order: Order, position: int, zone: str) -> Order:
 # -- a node that joins
 
 
-def best_range(ring: Sequence[Place], zone: str, replica_num: int) -> range:
-    """The identifiers from which a new node in this zone should draw: the middle half of the widest best gap."""
+def best_range(ring: Sequence[Place], zone: str, replica_num: int, old: NodeId | None = None) -> range:
+    """The identifiers from which a new node in this zone should draw. It replaces `old`, which is not on `ring`."""
+    return _after_old(ring, zone, replica_num, old) or _widest_best(ring, zone, replica_num)
+
+
+def is_best_place(ring: Sequence[Place], new: Place, replica_num: int, old: NodeId | None = None) -> bool:
+    """True if no other identifier would be better."""
+    if after_old := _after_old(ring, new.zone, replica_num, old):
+        return new.identifier in after_old
+    return _gives_best_ring(ring, new, replica_num)
+
+
+def _after_old(ring: Sequence[Place], zone: str, replica_num: int, old: NodeId | None) -> range | None:
+    """The identifiers right after a node that is replaced, if no other place gives a better ring.
+
+    There, the new node takes the old one's seat in every group, also in the group of that header. From before it,
+    that group would need a further node, which is dead if the whole zone is lost. The removal would then wait for it.
+    """
+    if old is None:
+        return None
+    following = min((place.identifier for place in ring if place.identifier > old), default=IDENTIFIERS.stop)
+    gap = range(max(old + 1, IDENTIFIERS.start), following)[:SUCCESSOR_GAP]
+    return gap if len(gap) >= LEAST_GAP and _gives_best_ring(ring, Place(NodeId(gap[0]), zone), replica_num) else None
+
+
+def _widest_best(ring: Sequence[Place], zone: str, replica_num: int) -> range:
+    """The middle half of the widest gap among those that give the best ring."""
     order = order_of(ring)
     bounds = (IDENTIFIERS.start - 1, *sorted(place.identifier for place in ring), IDENTIFIERS.stop)
     gaps = [range(max(low + 1, IDENTIFIERS.start), high) for low, high in pairwise(bounds)]
@@ -112,12 +140,11 @@ def best_range(ring: Sequence[Place], zone: str, replica_num: int) -> range:
     return _middle_half(gaps[position])
 
 
-def is_best_place(ring: Sequence[Place], new: Place, replica_num: int) -> bool:
-    """True if no other identifier would give a better ring."""
+def _gives_best_ring(ring: Sequence[Place], new: Place, replica_num: int) -> bool:
     order, identifiers = order_of(ring), sorted(place.identifier for place in ring)
     own, best = (
         _rating(_inserted(order, bisect_left(identifiers, identifier), new.zone), replica_num)
-        for identifier in (new.identifier, best_range(ring, new.zone, replica_num).start)
+        for identifier in (new.identifier, _widest_best(ring, new.zone, replica_num).start)
     )
     return own <= best
 

@@ -177,12 +177,20 @@ def test_a_safe_ring_stays_safe_if_any_node_is_replaced_in_its_zone(order):
 
 def test_a_node_can_be_replaced_again_and_again():
     """Its gap must not shrink with each replacement."""
-    ring = ring_of("ABCABC")
-    for turn in range(120):
-        old = ring.pop(0)
-        among = best_range(ring, old.zone, 3)
-        ring.append(Place(among[0 if turn % 5 else -1], old.zone))
+    ring = [Place(STEP * 30, "C"), *ring_of("ABCAB")]
+    for _ in range(120):
+        old = ring.pop()
+        ring.append(Place(best_range(ring, old.zone, 3, old.identifier)[-1], old.zone))
         assert survives(ring)
+
+
+def test_a_successor_stands_right_after_the_old_node_unless_another_place_is_better():
+    first, old, *others = ring_of("ABCABC")
+    ring = [first, *others]
+    assert is_best_place(ring, Place(old.identifier + 1, "B"), 3, old.identifier)
+    assert not is_best_place(ring, Place(old.identifier - 1, "B"), 3, old.identifier)
+    first, old, *others = ring_of("AABCBC")
+    assert not is_best_place([first, *others], Place(old.identifier + 1, "A"), 3, old.identifier)
 
 
 def assert_advice_leads_to_safety(order, most_moves):
