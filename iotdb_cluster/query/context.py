@@ -84,6 +84,8 @@ class QueryContext:
         self.is_abandoned: Callable[[], bool] = lambda: False
         """True if the client has disconnected."""
         self._client_seen_ms = clock.now_ms()
+        self.present: int | None = None
+        """The time beyond which no value holds. None stands for the time of day at which the query is planned."""
         self.deadline = Deadline(0)
         self.begin_call()
 

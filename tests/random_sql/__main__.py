@@ -21,6 +21,7 @@ from tests.random_sql.queries import Consistent, Query
 from tests.random_sql.scenario import scenario
 from tests.random_sql.shrinking import shortest
 from tests.random_sql.steps import Ask, Sentence, Show, Step, Wrong
+from tests.random_sql.weighted import WeightedQuery
 
 SCENARIOS = 10
 SHRINKING_SECONDS = 60
@@ -104,7 +105,7 @@ def main() -> int:
         except Failure as failure:
             print(failure)
             return 1
-    answers = sum(played[kind] for kind in (Ask, Show, Query, Consistent))
+    answers = sum(played[kind] for kind in (Ask, Show, Query, Consistent, WeightedQuery))
     print(f"{answers} answers as expected; {played[Sentence]} other statements, no internal error")
     if answers == 0:
         print("FAILED: no answer was compared")

@@ -27,6 +27,7 @@ from tests.random_sql.steps import (
     Step,
     Write,
 )
+from tests.random_sql.weighted import drawn_weighted
 
 TYPES = ("BOOLEAN", "INT32", "INT64", "FLOAT", "DOUBLE", "TEXT")
 FUNCTIONS = ("count", "sum", "avg", "min_time", "max_time", "min_value", "max_value", "first_value", "last_value")
@@ -240,6 +241,8 @@ class _Scenario:
         if start == ERAS[1] and draw.random() < 0.7:
             length, step = draw.choice(((1, 1), (7, 7), (1, 3), (2, 1)))
             windows = Windows(start, start + DAYS * DAY, length, step, open=True, unit="d")
+        if draw.random() < 0.2:
+            return drawn_weighted(draw, self._database, [self._time() for _ in range(2)], windows)
         return drawn(draw, self._database, [self._time() for _ in range(3)], windows)
 
     def _paths(self, *, by_device: bool) -> tuple[tuple[str, ...], tuple[str, ...]]:

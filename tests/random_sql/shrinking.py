@@ -7,6 +7,7 @@ from dataclasses import replace
 from tests.random_sql import queries
 from tests.random_sql.select import simpler
 from tests.random_sql.steps import Ask, Show, Step, Write
+from tests.random_sql.weighted import WeightedQuery
 
 Fails = Callable[[Sequence[Step]], bool]
 """Whether the last of some steps fails, when they are played from the beginning."""
@@ -20,7 +21,8 @@ def shortest(steps: Sequence[Step], fails: Fails, seconds: float) -> Sequence[St
         return time.monotonic() < ends_at and fails(fewer)
 
     # Questions change nothing, and there are many of them.
-    changes = [step for step in steps[:-1] if not isinstance(step, Ask | Show | queries.Query | queries.Consistent)]
+    questions = Ask | Show | queries.Query | queries.Consistent | WeightedQuery
+    changes = [step for step in steps[:-1] if not isinstance(step, questions)]
     if still_fails([*changes, steps[-1]]):
         steps = [*changes, steps[-1]]
     while True:

@@ -13,6 +13,7 @@ from iotdb_cluster.query.functions.options import ExpressionRefused, check_optio
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates, result_type
 from iotdb_cluster.query.functions.runs import best_places, gathered
 from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType, kind_of, stored_as
+from iotdb_cluster.query.functions.weighted import WEIGHTED, formula_of
 from iotdb_cluster.query.functions.windows import Groups
 from iotdb_cluster.query.rows import Rows, concat_rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
@@ -26,7 +27,7 @@ _MOMENTS = {
 """The delta degrees of freedom (`ddof` in NumPy), and whether the result is the square root."""
 _BY_ANOTHER = frozenset({"max_by", "min_by"})
 STANDARD = frozenset(Function)
-AGGREGATES = STANDARD | {"mode", "count_if", "time_duration", "count_time", *_BY_ANOTHER, *_MOMENTS}
+AGGREGATES = STANDARD | {"mode", "count_if", "time_duration", "count_time", *_BY_ANOTHER, *_MOMENTS, *WEIGHTED}
 """The names of all aggregate functions."""
 
 _PICKED = frozenset({"min_value", "max_value", "first_value", "last_value", "extreme", "mode", *_BY_ANOTHER})
@@ -56,6 +57,9 @@ def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Ru
     wanted = 2 if name in _BY_ANOTHER or name == "count_if" else 1
     if len(call.arguments) != wanted:
         raise ExpressionRefused(f"{text_of(call)}: {len(call.arguments)} arguments, expected {wanted}")
+    if name in WEIGHTED:
+        formula_of(call, known, rules)
+        return DataType.DOUBLE
     check_options(call, ("ignoreNull",) if name == "count_if" else ())
     if call.options:
         flag(call, "ignoreNull")

@@ -9,13 +9,16 @@ def _on_the_port(what: str, section: str = "") -> str:
     return f"use {what} on the PostgreSQL port; see {place}"
 
 
+_WEIGHTED = 'see "Time-weighted aggregates" in docs/sql.md'
+
 _INSTEAD = {
     **dict.fromkeys(
         ("median", "percentile", "quantile", "iqr", "percentile_cont", "percentile_disc", "approx_percentile"),
         _on_the_port("percentile_cont", "Percentiles"),
     ),
-    "integral": _on_the_port("a sum over intervals", "Energy from power"),
-    **dict.fromkeys(("integralavg", "timeweightedavg"), _on_the_port("a weighted sum", "A time-weighted mean")),
+    "integral": f"use time_weighted_sum(s, 'method'='linear'), which takes 'unit'='1h', too; {_WEIGHTED}",
+    "integralavg": f"use time_weighted_avg(s, 'method'='linear'); {_WEIGHTED}",
+    **dict.fromkeys(("timeweightedavg", "time_weight", "twa"), f"use time_weighted_avg(s); {_WEIGHTED}"),
     **dict.fromkeys(("mvavg", "moving_average"), "use avg with a step, as in GROUP BY ([start, end), 10m, 1m)"),
     "resample": "use an aggregate with GROUP BY ([start, end), 1m), and FILL",
     "sample": "use equal_size_bucket_random_sample or m4",

@@ -6,7 +6,9 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import groupby, islice, product, repeat
 
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.query.aggregate.operators import Input, aggregate_rows, combine_aggregates
+from iotdb_cluster.query.aggregate.weighted import WeightedAggregator
 from iotdb_cluster.query.functions.aggregates import arguments_of
 from iotdb_cluster.query.functions.calendar import Calendar
 from iotdb_cluster.query.functions.evaluation import Batch, needs_all_rows
@@ -15,11 +17,13 @@ from iotdb_cluster.query.functions.sql_types import ARITHMETIC, kind_of, stored_
 from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.query.operators.evaluate import filter_rows
 from iotdb_cluster.query.operators.sort import materialize
-from iotdb_cluster.query.operators.streams import Computed, Concat, RowStream, SharedRows, in_memory
+from iotdb_cluster.query.operators.streams import Computed, Concat, RowStream, SharedRows, all_rows, in_memory
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.query.plan.weighted_clauses import range_of
 from iotdb_cluster.query.predicates import Predicate, all_of, time_range
 from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS
 from iotdb_cluster.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.query.scan.routes import RouteFinder
 from iotdb_cluster.query.scan.row_scan import scan_rows
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import BOUND_MATCHES
@@ -51,7 +55,7 @@ def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit
 class AggregatePlanner:
     """Plans the aggregates of one query. Each stream has the columns of `Scope.result_layout`."""
 
-    def __init__(self, bound: BoundQuery, sources: Sources) -> None:
+    def __init__(self, bound: BoundQuery, sources: Sources, finder: RouteFinder) -> None:
         self._times = bound.times
         self._grouping = grouping = bound.query.grouping
         self._context = context = sources.context
@@ -60,6 +64,11 @@ class AggregatePlanner:
             Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
         )
         self._shows_last = isinstance(grouping, TimeGroups) and grouping.left_open
+        self._weighted: WeightedAggregator | None = None
+        if scope := next((each for each in bound.scopes if each.weighted), None):
+            present = sources.node.now() if context.present is None else context.present
+            within = range_of(scope, bound.times).until(present)
+            self._weighted = WeightedAggregator(sources, finder, within, is_left_open=self._shows_last)
 
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
         """The groups of each scope. With windows, `offset` and `limit` choose among those of all scopes."""
@@ -92,7 +101,7 @@ class AggregatePlanner:
         run: list[Scope] = []
         size = 0
         for scope in scopes:
-            can_share = scope.where is None and scope.stored is not None
+            can_share = scope.where is None and (scope.unweighted is None or scope.unweighted.stored is not None)
             own = max(len(scope.series), len(scope.aggregates)) if can_share else most + 1
             if run and size + own > most:
                 yield tuple(run)
@@ -105,12 +114,16 @@ class AggregatePlanner:
         if self.calendar is None and self._grouping is not None:
             return Computed(_types_of(scope), [partial(self._groups_of_rows, scope, self._grouping)])
         grids = iter([Grid(1)]) if self.calendar is None else self.calendar.grids(numbers)
-        inputs = self._inputs(scope) if scope.stored is None else None
+        others = scope.unweighted
+        inputs = self._inputs(others) if others is not None and others.stored is None else None
         if self.calendar is None or self.calendar.is_regular:
             return self._windows(scope, next(grids), inputs)
         return Concat(_types_of(scope), map(self._windows, repeat(scope), grids, repeat(inputs)))
 
     def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
+        if scope.weighted:
+            blocks = grid.blocks(len(scope.aggregates))
+            return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         if scope.stored is not None and not grid.overlaps:
             sources, condition = self._sources, all_of(self._times, scope.pushed[0])
             return combine_aggregates(sources, scope.stored, condition, grid, scope.rules, shows_last=self._shows_last)
@@ -120,6 +133,17 @@ class AggregatePlanner:
             for block in grid.blocks(len(scope.aggregates))
         )
         return Computed(_types_of(scope), steps)
+
+    async def _with_weighted(self, scope: Scope, block: Grid, inputs: Sequence[Input] | None) -> Rows:
+        """The rows of a scope that has time-weighted aggregates. Its other aggregates take their usual way."""
+        assert self._weighted is not None, "the planner has seen the scope"
+        found = await self._weighted.columns(list(scope.weighted.values()), Groups.of(block))
+        weighted, lasts = dict(zip(scope.weighted, found, strict=True)), block.lasts()
+        others: Iterator[Column] = iter(())
+        if scope.unweighted is not None:
+            others = iter((await all_rows(self._windows(scope.unweighted, block, inputs))).columns)
+        columns = [weighted[place] if place in weighted else next(others) for place in range(len(scope.aggregates))]
+        return Rows(lasts if self._shows_last else block.starts(), (*columns, Column(lasts)))
 
     async def _groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
         """Sessions and other groups that follow from the rows. All rows are in memory."""

@@ -25,6 +25,7 @@ from iotdb_cluster.query.plan.scope_binder import (
     patterns_below,
 )
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.query.plan.weighted_clauses import check_clauses
 from iotdb_cluster.query.selection import BOUND_MATCHES, Catalog, KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
     Call,
@@ -181,6 +182,7 @@ def _check(query: Query) -> None:
             raise ExpressionRefused(f"Sorting by {key.by} is only supported in {needed} queries.")
     if has_aggregate(query.where):
         raise ExpressionRefused("aggregate functions are not supported in WHERE clause")
+    check_clauses(query)
 
 
 def _devices_of(query: Query, catalog: Catalog) -> list[str]:

@@ -121,7 +121,7 @@ class QueryPlanner:
 
     async def explain(self, bound: BoundQuery) -> Answer:
         """What the query would read, and where."""
-        return await explain(bound, self._sources)
+        return await explain(bound, self._sources, self._catalog.finder)
 
     def answer(self, bound: BoundQuery) -> Answer:
         """Plan the query. Points are read when a client asks for pages."""
@@ -163,7 +163,7 @@ class _Plan:
         self._query = query = bound.query
         self._context = sources.context
         self._sources = sources
-        self._aggregates = AggregatePlanner(bound, sources)
+        self._aggregates = AggregatePlanner(bound, sources, finder)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the answer needs. None means all, as FILL may."""
         self._last_rows: dict[Scope, LastRow | None] = {}

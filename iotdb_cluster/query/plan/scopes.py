@@ -5,23 +5,34 @@ of DISABLE ALIGN. Clients repeat their statements, so scopes are cached, and wit
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
 from iotdb_cluster.query.aggregate.select_last import LastSeries
+from iotdb_cluster.query.aggregate.weighted import WeightedCall
 from iotdb_cluster.query.functions.aggregates import STANDARD, must_be_exact
 from iotdb_cluster.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.query.functions.partial_aggregates import Function
 from iotdb_cluster.query.functions.scalars import SPARSE
 from iotdb_cluster.query.functions.sql_types import SqlType
+from iotdb_cluster.query.functions.weighted import WEIGHTED, formula_of
 from iotdb_cluster.query.operators.evaluate import Output
 from iotdb_cluster.query.plan.pushdown import push_down
 from iotdb_cluster.query.predicates import Predicate, tested_positions
 from iotdb_cluster.query.remote.condition_bytes import MAX_DEPTH
 from iotdb_cluster.query.scan.series_runs import SeriesRun, runs_of
 from iotdb_cluster.query.selection import KnownSeries, OutputColumn
-from iotdb_cluster.sql.expressions import END_OF_GROUP, Call, Expression, MergedSeries, Path, depth_of, parts_of
+from iotdb_cluster.sql.expressions import (
+    END_OF_GROUP,
+    Call,
+    Expression,
+    MergedSeries,
+    Path,
+    depth_of,
+    parts_of,
+    paths_in,
+)
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.frozen import value
@@ -119,6 +130,24 @@ class Scope:
         # A condition on values needs rows. One pass over them serves all series.
         needs_rows = residual is not None or (len(plan.wanted) > 1 and tested_positions(pushed))
         return plan if calls and not needs_rows else None
+
+    @cached_property
+    def weighted(self) -> Mapping[int, WeightedCall]:
+        """The time-weighted aggregates, by their position among all aggregates."""
+        calls = {place: call for place, call in enumerate(self.aggregates) if call.name in WEIGHTED}
+        known = {series.path: series for series in self.series} if calls else {}
+        return {
+            place: WeightedCall(known[paths_in(call)[0]], formula_of(call, self.kinds, self.rules))
+            for place, call in calls.items()
+        }
+
+    @cached_property
+    def unweighted(self) -> "Scope | None":
+        """The scope with only its other aggregates. None if it has none."""
+        others = tuple([call for call in self.aggregates if call.name not in WEIGHTED])
+        if len(others) == len(self.aggregates):
+            return self
+        return replace(self, aggregates=others) if others else None
 
     @cached_property
     def last_series(self) -> LastSeries:

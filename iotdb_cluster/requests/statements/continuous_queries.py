@@ -26,6 +26,7 @@ from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.query.plan.scope_binder import has_aggregate
+from iotdb_cluster.query.plan.weighted_clauses import calls_of
 from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.continuous.parts import RULES, check_items, patterns_of
 from iotdb_cluster.requests.continuous.run import ContinuousQueryRun
@@ -219,6 +220,8 @@ def _check_body(statement: CreateContinuousQuery) -> None:
     selected = [item.expression for item in query.items]
     if needs_all_rows(*selected, query.where, query.having):
         raise ExpressionRefused("CQ: Functions such as diff depend on other windows. Apply them to the results.")
+    if calls_of(query):
+        raise ExpressionRefused("CQ: Time-weighted aggregates depend on other windows. Use SELECT INTO.")
     if query.grouping is None and any(map(has_aggregate, selected)):
         raise ExpressionRefused("CQ: Aggregates need windows, such as GROUP BY(1h).")
     # The patterns are counted before they are made, because each path is combined with each one after FROM.

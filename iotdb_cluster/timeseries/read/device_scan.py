@@ -80,7 +80,8 @@ class _Columns:
 
     def of_devices(self, devices: Positions) -> list[ColumnKey]:
         """The chosen columns of the devices at some positions, sorted."""
-        return sorted({key for kind in np.unique(self.kind_of[devices]).tolist() for key in self.chosen[kind]})
+        kinds = np.flatnonzero(np.bincount(self.kind_of[devices]))  # There may be a position for each row of a page.
+        return sorted({key for kind in kinds.tolist() for key in self.chosen[kind]})
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,9 +24,14 @@ class RowRule:
     """True if the devices have no other series. Each stored row has a value, so then no column needs to be read."""
 
 
-def visible_columns(reader: DatabaseReader, chunk: Chunk, keys: Sequence[ColumnKey]) -> list[Column | None]:
-    """All rows of some columns of a chunk. None for a column that the source does not have."""
-    columns = chunk.source.columns(chunk.number, keys, keep=True)
+def visible_columns(
+    reader: DatabaseReader, chunk: Chunk, keys: Sequence[ColumnKey], *, keep: bool = True
+) -> list[Column | None]:
+    """All rows of some columns of a chunk. None for a column that the source does not have.
+
+    With `keep`, decoded columns stay in the cache.
+    """
+    columns = chunk.source.columns(chunk.number, keys, keep=keep)
     for at, hidden in enumerate(reader.hidden(chunk, keys)):
         column = columns[at]
         if column is not None and hidden is not None:

@@ -1,0 +1,258 @@
+"""The operator of the time-weighted aggregates (docs/internals/reads.md, "Time-weighted aggregates").
+
+They need the points of each series in order of time, which partial aggregates of files cannot give: a late point
+changes the steps around it. So the points come from scans of devices, which merge all sources, on any node. Local
+devices that need no merge are read without the copy that a scan makes.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from itertools import islice
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.pending import gather
+from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
+from iotdb_cluster.query.aggregate.aggregate_scan import aggregate_once
+from iotdb_cluster.query.functions.cells import CellRuns, Cells, TimeRange
+from iotdb_cluster.query.functions.held_values import AFTER, BEFORE, HeldValues, PointRefused
+from iotdb_cluster.query.functions.options import ExpressionRefused
+from iotdb_cluster.query.functions.partial_aggregates import Function
+from iotdb_cluster.query.functions.sql_types import stored_as
+from iotdb_cluster.query.functions.weighted import Formula
+from iotdb_cluster.query.functions.windows import Grid, Groups
+from iotdb_cluster.query.predicates import time_range
+from iotdb_cluster.query.rows import empty_column
+from iotdb_cluster.query.scan.devices import scan_devices
+from iotdb_cluster.query.scan.routes import RouteFinder
+from iotdb_cluster.query.scan.sources import Sources
+from iotdb_cluster.query.selection import KnownSeries
+from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
+from iotdb_cluster.timeseries.read.ordered_chunks import OrderedChunks
+from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan, RowChoice
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+
+BATCH_CELLS = 65_536
+"""The most series times cells that are computed together. Each takes about 200 bytes while the results are made."""
+
+_SCAN_COLUMNS = 15
+"""A page with more columns has fewer rows than a row group, which would then be decoded for several pages."""
+_LEAST_DEVICES = 16
+"""Each page costs some work for all devices that are offered to it. So they follow the number that fitted last."""
+
+
+class WeightedCall(NamedTuple):
+    series: KnownSeries
+    formula: Formula
+
+
+class WeightedAggregator:
+    """Computes the time-weighted aggregates of one query."""
+
+    def __init__(self, sources: Sources, finder: RouteFinder, within: TimeRange, *, is_left_open: bool) -> None:
+        self._sources = sources
+        self._finder = finder
+        self._within = within
+        self._is_left_open = is_left_open
+
+    async def columns(self, calls: Sequence[WeightedCall], windows: Groups) -> list[Column]:
+        """The results of each call in some windows."""
+        if self._within.is_empty or windows.first > self._within.last + 1:
+            return [empty_column(windows.count, DataType.DOUBLE)] * len(calls)
+        if not all(map(self._sources.is_local, {call.series.group for call in calls})):
+            self._sources.node.cluster.state.require(Feature.DEVICE_SCANS)
+        cells = Cells(windows, self._within, is_left_open=self._is_left_open)
+        # The series of a device stay together, because they share their rows.
+        waiting = iter(sorted(range(len(calls)), key=lambda number: calls[number].series.path))
+        found: dict[int, Column] = {}
+        while numbers := list(islice(waiting, max(1, BATCH_CELLS // cells.count))):
+            batch = _Batch(self._sources, self._finder, [calls[number] for number in numbers], cells)
+            found.update(zip(numbers, await batch.columns(), strict=True))
+        return [found[number] for number in range(len(calls))]
+
+
+class _Table(NamedTuple):
+    """The calls with one formula. `calls` has the position in the batch for each row of `values`."""
+
+    values: HeldValues
+    calls: Positions
+
+
+_Feed = tuple[ColumnKey, int]
+"""A column of a device, and the number of the table that takes its points."""
+
+
+class _Batch:
+    """Some calls, whose cells all fit into memory."""
+
+    def __init__(self, sources: Sources, finder: RouteFinder, calls: Sequence[WeightedCall], cells: Cells) -> None:
+        self._sources = sources
+        self._finder = finder
+        self._calls = calls
+        self._cells = cells
+        self._first, self._last = int(cells.firsts[0]), int(cells.firsts[-1]) - 1
+        """The times of the points in the cells."""
+        by_formula: dict[Formula, list[int]] = {}
+        for position, call in enumerate(calls):
+            by_formula.setdefault(call.formula, []).append(position)
+        self._places = [split_series(call.series.path) for call in calls]
+        """The device and the measurement of each call."""
+        self._tables = [
+            _Table(HeldValues(formula, len(own), cells, sources.context.precision), np.array(own))
+            for formula, own in by_formula.items()
+        ]
+
+    async def columns(self) -> list[Column]:
+        found: dict[int, Column] = {}
+        for table in self._tables:
+            await self._find_previous(table)
+            if table.values.formula.holding.is_linear:
+                await self._find_next(table)
+        for feeds, rows_of_devices in self._similar_devices().items():
+            devices, rows = list(rows_of_devices), np.array(list(rows_of_devices.values()))
+            left = self._read_local(feeds, devices, rows)
+            await self._scan(feeds, [devices[at] for at in left], rows[left])
+        for table in self._tables:
+            with self._naming_series(table):
+                found.update(zip(table.calls.tolist(), table.values.results(), strict=True))
+        return [found[position] for position in range(len(self._calls))]
+
+    @contextmanager
+    def _naming_series(self, table: _Table) -> Iterator[None]:
+        try:
+            yield
+        except PointRefused as refusal:
+            series, formula = self._calls[table.calls[refusal.row]]
+            path = formula.rules.path_text(series.path)
+            raise ExpressionRefused(f"{formula.function} of {path[:200]}: {refusal}") from None
+
+    def _series_of(self, table: _Table) -> list[KnownSeries]:
+        return [self._calls[position].series for position in table.calls.tolist()]
+
+    # ---- the points next to the range
+
+    async def _find_previous(self, table: _Table) -> None:
+        first = max(LEAST_TIME, int(self._cells.edges[0]) - table.values.max_gap)
+        last = self._first - 1
+        if first > last:
+            return
+        data_type = stored_as(table.values.formula.series_kind)
+        points = LastPoints(_series_table([self._places[position] for position in table.calls.tolist()], data_type))
+        groups = np.array([each.group for each in self._series_of(table)])
+        searches = [
+            self._sources.find_last_points(GroupId(group), points, np.flatnonzero(groups == group), first, last)
+            for group in np.unique(groups).tolist()
+        ]
+        await gather(searches)
+        (rows,) = points.is_found.nonzero()
+        if len(rows):
+            values = points.values[data_type]
+            with self._naming_series(table):
+                table.values.add_neighbours(BEFORE, rows, points.times[rows], values[rows])
+
+    async def _find_next(self, table: _Table) -> None:
+        first = self._last + 1
+        last = min(GREATEST_TIME, int(self._cells.edges[-1]) + table.values.max_gap)
+        plan = AggregatePlan.of_each(self._series_of(table), Function.FIRST_VALUE)
+        found = await aggregate_once(self._sources, plan, time_range(first, last), Grid(1))
+        points = [
+            (row, each.together.min_time[each.number], each.together.partials["first"][each.number])
+            for row, each in found.items()
+            if each.together.count[each.number]
+        ]
+        if points:
+            rows, times, values = map(np.array, zip(*points, strict=True))
+            with self._naming_series(table):
+                table.values.add_neighbours(AFTER, rows, times, values)
+
+    # ---- the points in the range
+
+    def _similar_devices(self) -> dict[tuple[_Feed, ...], dict[str, list[int]]]:
+        """The devices that one scan reads, by their feeds. Each device has a row in the table of each feed."""
+        of_device: dict[str, list[tuple[_Feed, int]]] = {}
+        for number, table in enumerate(self._tables):
+            data_type = stored_as(table.values.formula.series_kind)
+            for row, position in enumerate(table.calls.tolist()):
+                device, name = self._places[position]
+                of_device.setdefault(device, []).append((((name, data_type), number), row))
+        found: dict[tuple[_Feed, ...], dict[str, list[int]]] = {}
+        for device, own in of_device.items():
+            own.sort(key=lambda pair: pair[0][0][0])
+            for low in range(0, len(own), _SCAN_COLUMNS):
+                feeds, rows = zip(*own[low : low + _SCAN_COLUMNS], strict=True)
+                found.setdefault(feeds, {})[device] = list(rows)
+        return found
+
+    def _read_local(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> list[int]:
+        """As `_scan`, for the local devices whose rows are stored in order. Returns the positions of the others."""
+        positions = {device: at for at, device in enumerate(devices)}
+        by_group: dict[GroupId, list[str]] = {}
+        for device, call in zip(devices, self._tables[feeds[0][1]].calls[rows[:, 0]].tolist(), strict=True):
+            by_group.setdefault(self._calls[call].series.group, []).append(device)
+        local = {group: own for group, own in by_group.items() if self._sources.is_local(group)}
+        is_read = np.zeros(len(devices), np.bool_)
+        with ExitStack() as stack:
+            for reader in [stack.enter_context(closing(each)) for each in self._sources.open_devices(local, rows.size)]:
+                own = np.array([positions[device] for device in reader.devices])
+                chunks = OrderedChunks(reader, self._first, self._last)
+                for places, page in chunks.pages(list(dict.fromkeys(key for key, _ in feeds))):
+                    self._add(page, feeds, rows[own[places]])
+                is_read[np.delete(own, chunks.unordered)] = True
+        left: list[int] = np.flatnonzero(~is_read).tolist()
+        return left
+
+    async def _scan(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> None:
+        """Add all points of some devices. `rows` has a row for each device, and a column for each feed."""
+        names = frozenset(name for (name, _), _ in feeds)
+        scan = DeviceScan((), names, self._first, self._last, RowChoice.WITH_VALUES)
+        waiting, offered = np.arange(len(devices)), SCAN_MAX_DEVICES
+        while len(waiting) and scan.first <= scan.last:
+            scan = replace(scan, devices=[devices[at] for at in waiting[:offered].tolist()])
+            places, page = await scan_devices(self._finder, scan, None)
+            # A scan covers one region, so it may skip devices. They wait for the next scan.
+            read = np.array(places[: len(page.counts)])
+            self._add(page, feeds, rows[waiting[read]])
+            unfinished = waiting[read[-1:]] if page.resume is not None else read[:0]
+            waiting = np.concatenate((unfinished, np.delete(waiting, read)))
+            scan = replace(scan, resume=page.resume)
+            offered = min(SCAN_MAX_DEVICES, max(_LEAST_DEVICES, 2 * int(read[-1] + 1)))
+
+    def _add(self, page: DevicePage, feeds: Sequence[_Feed], rows: Positions) -> None:
+        ends, of_all_rows = page.counts.cumsum(dtype=np.int64), None
+        for place, (key, number) in enumerate(feeds):
+            self._sources.context.check()
+            column = page.columns.get(key)
+            if column is None or not len(page.times):
+                continue
+            if column.valid is None:
+                runs = of_all_rows = of_all_rows or CellRuns(self._cells, page.times, ends)
+                values = column.values
+            else:
+                (filled,) = column.valid.nonzero()
+                if not len(filled):
+                    continue
+                runs, values = (
+                    CellRuns(self._cells, page.times[filled], filled.searchsorted(ends)),
+                    column.values[filled],
+                )
+            with self._naming_series(self._tables[number]):
+                self._tables[number].values.add(rows[:, place], runs, values)
+
+
+def _series_table(places: Sequence[tuple[str, str]], data_type: DataType) -> SeriesTable:
+    """Some series of one type, given their devices and measurements."""
+    devices: dict[str, int] = {}
+    names: dict[str, int] = {}
+    device_of = np.array([devices.setdefault(device, len(devices)) for device, _ in places], np.int64)
+    key_of = np.array([names.setdefault(name, len(names)) for _, name in places], np.int64)
+    return SeriesTable(list(devices), [(name, data_type) for name in names], device_of, key_of)

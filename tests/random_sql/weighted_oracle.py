@@ -1,0 +1,87 @@
+"""The right results of the time-weighted aggregates, one step at a time, as docs/sql.md says it. Times are in ms."""
+
+import math
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+FUNCTIONS = ("time_weighted_avg", "time_weighted_sum", "time_in_state", "increase")
+DAY = 86_400_000
+
+
+class Stretch(NamedTuple):
+    """A window within the range of a query: its time, and the times of its first and its last possible point."""
+
+    start: int
+    end: int
+    first: int
+    last: int
+
+    @classmethod
+    def half_open(cls, start: int, end: int) -> "Stretch":
+        return cls(start, end, start, end - 1)
+
+    def within(self, other: "Stretch") -> "Stretch":
+        start, first = max(self.start, other.start), max(self.first, other.first)
+        return Stretch(start, min(self.end, other.end), first, min(self.last, other.last))
+
+
+@dataclass(frozen=True)
+class WeightedCall:
+    """`state` is for `time_in_state`. Options with their default value are not written."""
+
+    function: str
+    measurement: str
+    max_gap: int = DAY
+    is_linear: bool = False
+    unit: int = 1_000
+    state: Any = None
+
+    def __str__(self) -> str:
+        options = {
+            "value": None if self.state is None else str(self.state).replace("'", "''"),
+            "max_gap": None if self.max_gap == DAY else f"{self.max_gap}ms",
+            "method": "linear" if self.is_linear else None,
+            "unit": None if self.unit == 1_000 else f"{self.unit}ms",
+        }
+        written = [f"'{name}'='{text}'" for name, text in options.items() if text is not None]
+        return f"{self.function}({', '.join([self.measurement, *written])})"
+
+    def result(self, points: Sequence[tuple[int, Any]], window: Stretch) -> float | None:
+        """The points are sorted by time."""
+        low = max(0, bisect_left(points, window.start, key=lambda point: point[0]) - 1)
+        high = bisect_right(points, window.end, key=lambda point: point[0])
+        amount, held, has_point = 0.0, 0, False
+        for at in range(low, high):
+            time, value = points[at]
+            following = points[at + 1] if at + 1 < len(points) and points[at + 1][0] - time <= self.max_gap else None
+            start, end = max(time, window.start), min(following[0] if following else time + self.max_gap, window.end)
+            if start < end:
+                held += end - start
+                amount += (end - start) * self._mean(points[at], following, start, end)
+            if self.function == "increase" and window.first <= time <= window.last:
+                has_point = True
+                if at and time - points[at - 1][0] <= self.max_gap:
+                    amount += value if value < points[at - 1][1] else value - points[at - 1][1]
+        if not (held or has_point):
+            return None
+        return amount / {"time_weighted_avg": held, "increase": 1}.get(self.function, self.unit)
+
+    def _mean(self, point: tuple[int, Any], following: tuple[int, Any] | None, start: int, end: int) -> float:
+        time, value = point
+        if self.function == "increase":
+            return 0
+        if self.function == "time_in_state":
+            return float(value == self.state)
+        if not self.is_linear or following is None:
+            return float(value)
+        share = (start + end - 2 * time) / 2 / (following[0] - time)
+        return float(value * (1 - share) + following[1] * share)
+
+
+def agree(expected: float | None, found: float | None, error: float = 1e-9) -> bool:
+    """The last digits depend on the order of the steps."""
+    if expected is None or found is None:
+        return expected is found
+    return math.isclose(expected, found, rel_tol=1e-9, abs_tol=error) or (math.isnan(expected) and math.isnan(found))
