@@ -23,6 +23,10 @@ class DuckDb(System):
     def stop(self) -> None:
         """Nothing runs between queries."""
 
+    def clear(self) -> None:
+        for file in self.directory.iterdir():
+            file.unlink()
+
     def add(self, points: pa.Table) -> None:
         self._files += 1
         pq.write_table(points, self.directory / f"{self._files:05}.parquet", compression="zstd")

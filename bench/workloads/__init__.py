@@ -15,6 +15,7 @@ from bench.workloads import (
     queries,
     spread,
     standard,
+    weighted,
     writes,
 )
 
@@ -46,6 +47,7 @@ WORKLOADS = {
     "walk": Workload(files.walk),
     "kinds": Workload(files.kinds),
     "history": Workload(history.history, beside=("release", "duckdb")),
+    "weighted": Workload(weighted.weighted, beside=("duckdb",)),
     "sparse": Workload(cardinality.sparse),
     "series": Workload(cardinality.series),
     "fleet": Workload(fleets.fleet),

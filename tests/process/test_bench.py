@@ -48,7 +48,16 @@ def test_a_run_without_a_row_or_column_of_the_page_is_not_recorded(small_page, f
 @pytest.mark.long
 @pytest.mark.parametrize(
     "workload",
-    ["databases", "standard", "walk", "kinds", "commands", "history --beside duckdb", "records --nodes 1 --only kinds"],
+    [
+        "databases",
+        "standard",
+        "walk",
+        "kinds",
+        "commands",
+        "history --beside duckdb",
+        "weighted --beside duckdb",
+        "records --nodes 1 --only kinds",
+    ],
 )
 def test_a_small_run_prints_its_table(workload):
     command = [sys.executable, "-m", "bench", *workload.split(), "--scale", "0.01", "--seconds", "0.2"]
