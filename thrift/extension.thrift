@@ -141,6 +141,16 @@ struct ScanGroupRequest {
   9: required i64 deadline_ms
 }
 
+// Since format 6: the changed times of a database that a data group has yet to report to the meta group.
+struct ChangedTimesRequest {
+  1: required cluster.Node header
+  2: required string database
+  3: required list<i32> slots
+  4: required i32 slot_count
+  5: required string consistency
+  6: required i64 deadline_ms
+}
+
 // Since format 5: the last point of each of many series of one data group.
 struct LastPointsRequest {
   1: required cluster.Node header
@@ -335,6 +345,9 @@ service DataExtension extends cluster.TSDataService {
   // From format 5 on: the points of the first series, as many as fit into a response.
   binary lastPoints(1: LastPointsRequest request)
 
+  // Since format 6. The result is empty if the group has nothing of the database.
+  binary changedTimes(1: ChangedTimesRequest request)
+
   // The open queries of the node's clients: those of `user`, or of all if it is empty, and the one with this id, or any if
   // it is empty. With `kill` they are stopped.
   list<RunningQuery> runningQueries(1: string user, 2: string id, 3: bool kill)
@@ -444,6 +457,12 @@ struct JobStatus {
   9: optional JobIncident lastDrop  // the job gave up data
 }
 
+struct PipeAnswer {
+  1: required rpc.TSStatus status
+  2: optional binary body
+  3: optional bool isFinal  // with an error: the pipe cannot go on until a person has decided something
+}
+
 // Served on the client port.
 service ClientExtension extends rpc.TSIService {
   // Lets a client that knows one client port find the cluster's other ports; needs a session.
@@ -483,6 +502,16 @@ service ClientExtension extends rpc.TSIService {
   // From format 5 on: rows of the first device and of some others. The node keeps nothing open. The client asks again for
   // the devices that were not read, and first for the last one of the page if that has a time to resume at.
   ScanAnswer scanDevices(1: i64 sessionId, 2: DeviceScan scan)
+
+  // From format 6 on, for the sender of a pipe. Each one may be repeated. docs/internals/pipes.md says what they do, and
+  // docs/internals/wire/payloads.md has the bytes.
+  PipeAnswer pipeView(1: i64 sessionId, 2: string database, 3: string name, 4: bool creates)
+  PipeAnswer pipeStep(1: i64 sessionId, 2: binary step)
+  PipeAnswer pipeSchema(1: i64 sessionId, 2: binary database, 3: binary knownDigest)
+  PipeAnswer pipeTallies(1: i64 sessionId, 2: binary request)
+  PipeAnswer pipeSeries(1: i64 sessionId, 2: binary sender, 3: binary schema)
+  PipeAnswer pipeRows(1: i64 sessionId, 2: binary sender, 3: binary rows)
+  PipeAnswer pipeRemovals(1: i64 sessionId, 2: binary sender, 3: binary removals)
 
   // For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
   // `bucket` and `groupLimit` are for spread databases, and may be absent.

@@ -46,6 +46,7 @@ SUBCOMMANDS = {
         Kind.CLIENT, "import_command:import_", "Import CSV, Excel, JSON, Parquet or line protocol files."
     ),
     "mqtt": Subcommand(Kind.CLIENT, "mqtt_command:mqtt", "Subscribe to an MQTT broker, and write its messages."),
+    "pipe": Subcommand(Kind.CLIENT, "pipe_command:pipe", "Copy a database to another cluster, and keep it up to date."),
     "export": Subcommand(Kind.CLIENT, "file_commands:export", "Write series into a CSV, JSON or Parquet file."),
     "read": Subcommand(Kind.CLIENT, "file_commands:read", "Print a series as CSV, which `import` takes again."),
     "backup": Subcommand(Kind.CLIENT, "backup_commands:backup", "Back up the cluster while it runs."),

@@ -232,7 +232,7 @@ class ContinuousQueries:
         if not new:
             return self
         by_query = groupby(sorted([*self.losses, *new]), key=lambda loss: loss.query)
-        return replace(self, losses=tuple(loss for _, own in by_query for loss in _joined_losses(list(own))))
+        return replace(self, losses=tuple(loss for _, own in by_query for loss in joined_losses(list(own))))
 
     # -- other entries -----------------------------------------------------------------------------------------------
 
@@ -299,8 +299,8 @@ def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str,
     return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
 
 
-def _joined_losses(losses: Sequence[Loss]) -> list[Loss]:
-    """Join the sorted losses of one query where they touch. If too many are left, join all of the same cause."""
+def joined_losses(losses: Sequence[Loss]) -> list[Loss]:
+    """Join the sorted losses of one query or pipe where they touch. If too many are left, join all of each cause."""
     joined: list[Loss] = []
     for loss in losses:
         before = joined[-1] if joined else None

@@ -113,10 +113,21 @@ class LossCause(IntEnum):
     """Points were written, deleted or first seen in windows that had lost other points by expiry."""
     LEFT_OUT = 3
     """The results of some series could not be computed or stored."""
+    EXPIRED_UNSENT = 4
+    """Of a pipe, like the next ones. Points expired before they were sent, because a disk was low."""
+    EXPIRED_LEFT_OUT = 5
+    """Points expired while the centre could not take some series."""
+    DELETE_NOT_CARRIED = 6
+    """The centre may have points at the times of a DELETE that the edge never had."""
+    VALUES_KEPT = 7
+    """The centre has other values than an adopted edge, and they may be newer."""
 
 
 class Loss(NamedTuple):
-    """The windows of a query from `first` to `last` may lack results, or have outdated ones."""
+    """The windows of a query from `first` to `last` may lack results, or have outdated ones.
+
+    For a pipe, `query` is the pipe's name, and the centre may differ from the edge at these times.
+    """
 
     query: str
     cause: LossCause

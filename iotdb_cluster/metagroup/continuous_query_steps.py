@@ -1,6 +1,7 @@
 """The bodies of CONTINUOUS_QUERY entries."""
 
 from collections.abc import Callable
+from enum import IntEnum
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
@@ -167,6 +168,16 @@ class SeenQuery(NamedTuple):
 ANY_ROUND = -1
 
 
+class PipeWait(IntEnum):
+    """Whether an expiry waits for the pipes of its database. The numbers are stored."""
+
+    LASTS = 0
+    ENDS = 1
+    """A disk is low. What the pipes have yet to send of the expired times is lost."""
+    ENDS_BLINDLY = 2
+    """As before, and a data group has not reported its changes. So any of these times may be lost."""
+
+
 class ExpiryAllowed(NamedTuple):
     """The data groups may delete more points of a database, or fewer.
 
@@ -178,16 +189,18 @@ class ExpiryAllowed(NamedTuple):
     seen: tuple[SeenQuery, ...] = ()
     losses: tuple[Loss, ...] = ()
     ends_guard: bool = False
+    pipe_wait: PipeWait = PipeWait.LASTS
 
     @property
     def has_pause(self) -> bool:
-        return self.expiry.pause != WaitPause()
+        """True if it needs the layout of format 6, which has the pause and `pipe_wait`."""
+        return self.expiry.pause != WaitPause() or self.pipe_wait is not PipeWait.LASTS
 
     def encode(self) -> bytes:
         lists = each(self.seen, SeenQuery.encode) + each(self.losses, Loss.encode)
         body = self.expiry.encode() + blob(self.basis) + lists + bytes((self.ends_guard,))
         if self.has_pause:
-            return _EXPIRY_ALLOWED_WITH_PAUSE + body + self.expiry.pause.encode()
+            return _EXPIRY_ALLOWED_WITH_PAUSE + body + self.expiry.pause.encode() + bytes((self.pipe_wait,))
         return _EXPIRY_ALLOWED + body
 
     @classmethod
@@ -199,7 +212,8 @@ class ExpiryAllowed(NamedTuple):
     @classmethod
     def read_with_pause(cls, reader: PayloadReader) -> "ExpiryAllowed":
         step = cls.read(reader)
-        return step._replace(expiry=step.expiry._replace(pause=WaitPause.read(reader)))
+        expiry = step.expiry._replace(pause=WaitPause.read(reader))
+        return step._replace(expiry=expiry, pipe_wait=reader.ordinal(PipeWait, reader.u8()))
 
 
 ContinuousQueryStep = (

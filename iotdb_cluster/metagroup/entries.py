@@ -10,6 +10,7 @@ from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.continuous_query_steps import ContinuousQueryStep, read_continuous_query_step
 from iotdb_cluster.metagroup.generations import Purged
 from iotdb_cluster.metagroup.jobs import JobStep, read_job_step
+from iotdb_cluster.metagroup.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
 from iotdb_cluster.payloads.generations import named_generations
@@ -109,6 +110,7 @@ MetaChange = (
     | Progress
     | Purged
     | JobStep
+    | PipeStep
     | DatabasePlan
 )
 
@@ -159,5 +161,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(Purged.read, "PURGE", body)
         case EntryKind.JOB:
             return read_all(read_job_step, "JOB", body)
+        case EntryKind.PIPE:
+            return read_all(read_pipe_step, "PIPE", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

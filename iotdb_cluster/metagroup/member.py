@@ -214,6 +214,7 @@ _OWN_KINDS = frozenset(
         EntryKind.SPREAD,
         EntryKind.PURGE,
         EntryKind.JOB,
+        EntryKind.PIPE,
     }
 )
 

@@ -14,6 +14,7 @@ from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries
 from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded, read_continuous_query_step
 from iotdb_cluster.metagroup.generations import Generations
 from iotdb_cluster.metagroup.jobs import Jobs
+from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import encode_placement, read_placement
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
@@ -45,6 +46,7 @@ EXPIRY_PAUSES_SECTION = "expiry pauses"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 JOBS_SECTION = "jobs"
+PIPES_SECTION = "pipes"
 
 _POSITION = struct.Struct(">qq")
 
@@ -89,6 +91,7 @@ def encode_state(state: MetaState) -> bytes:
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
+        PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
         PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
     }
@@ -152,6 +155,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, generations=read_all(Generations.read, name, data))
     if name == JOBS_SECTION:
         return replace(state, jobs=read_all(Jobs.read, name, data))
+    if name == PIPES_SECTION:
+        return replace(state, pipes=read_all(Pipes.read, name, data))
     if name == FORMAT_SECTION:
         number = read_all(PayloadReader.i32, name, data)
         if not FORMAT_2 < number <= NEWEST_FORMAT:

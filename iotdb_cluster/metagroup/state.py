@@ -49,6 +49,16 @@ from iotdb_cluster.metagroup.entries import (
 from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
 from iotdb_cluster.metagroup.jobs import JobDropped, JobReported, Jobs
 from iotdb_cluster.metagroup.moves import after_intent, after_progress
+from iotdb_cluster.metagroup.pipe_steps import (
+    PipeAccepted,
+    PipeAdvanced,
+    PipeDropped,
+    PipeLinked,
+    PipeLossesCleared,
+    PipeOpened,
+    PipeStep,
+)
+from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.metagroup.ttls import Ttls
@@ -67,6 +77,7 @@ from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.precision import Precision
 
@@ -95,6 +106,7 @@ class MetaState:
     backups: Backups = field(default_factory=Backups)
     generations: Generations = field(default_factory=Generations)
     jobs: Jobs = field(default_factory=Jobs)
+    pipes: Pipes = field(default_factory=Pipes)
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
     applied: LogIndex = 0
@@ -205,6 +217,15 @@ class MetaState:
             last += 1
         return self.databases[first:last]
 
+    def is_read(self, database: str) -> bool:
+        """True if the expiry of a database must wait for a continuous query or a pipe."""
+        return bool(self.continuous_queries.readers_of(database) or self.pipes.readers_of(database))
+
+    def is_watched(self, database: str) -> bool:
+        """True if a continuous query or a pipe needs the changed times of a database."""
+        is_of_query = any(query.watches(database) for query in self.continuous_queries.queries)
+        return is_of_query or bool(self.pipes.readers_of(database))
+
     def group_of_bucket(self, database: str, bucket: int) -> GroupId:
         """The group of some devices of a database, whether it is spread or not."""
         assert self.table is not None, "only a bootstrapped cluster has databases"
@@ -275,7 +296,7 @@ class MetaState:
             case PointsChanged():
                 notes_late = supports(self.format, Feature.QUERY_UPKEEP)
                 after = self.continuous_queries.after_changes(change, notes_late=notes_late)
-                return replace(self, continuous_queries=after)
+                return replace(self, continuous_queries=after, pipes=self.pipes.after_changes(change))
             case ContinuousQueryDropped():
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ContinuousQueryAdvanced():
@@ -286,10 +307,7 @@ class MetaState:
                 self.require(Feature.QUERY_UPKEEP)
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ExpiryAllowed():
-                self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)
-                if change.basis != self.expiry_basis(change.expiry.database):
-                    raise PlanOutdated("a TTL, a database or a continuous query has changed: plan the expiry again")
-                return replace(self, continuous_queries=self.continuous_queries.after(change))
+                return self._after_expiry(change)
             case Spread():
                 return self._after_spread(change, roster, index)
             case SizeReport(sizes):
@@ -308,8 +326,31 @@ class MetaState:
                 return replace(self, jobs=self.jobs.after_report(change))
             case JobDropped(key):
                 return replace(self, jobs=self.jobs.without(key))
+            case PipeOpened() | PipeAdvanced() | PipeLinked() | PipeAccepted() | PipeDropped() | PipeLossesCleared():
+                return self._after_pipe_step(change)
             case DatabasePlan(plan, generations):
                 return self._after_plan(plan, generations, index)
+
+    def _after_expiry(self, change: ExpiryAllowed) -> "MetaState":
+        self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)
+        if change.basis != self.expiry_basis(change.expiry.database):
+            raise PlanOutdated("a TTL, a database or a continuous query has changed: plan the expiry again")
+        # The first entry for a database only records what its time to live has deleted before.
+        guard = self.continuous_queries.guard_of(change.expiry.database)
+        pipes = self.pipes if guard is None else self.pipes.after_expiry(change, guard.allowed)
+        return replace(self, continuous_queries=self.continuous_queries.after(change), pipes=pipes)
+
+    def _after_pipe_step(self, step: PipeStep) -> "MetaState":
+        self.require(Feature.PIPES)
+        if isinstance(step, PipeOpened | PipeAccepted):
+            database = step.options.database if isinstance(step, PipeOpened) else step.pipe.target.path
+            if database not in self.databases:
+                raise ChangeRunning(f"the database {database} was dropped meanwhile")
+        jobs = self.jobs
+        if isinstance(step, PipeDropped):
+            own = [job.key for job in jobs.jobs if (job.key.kind, job.key.name) == (PIPE_JOB, step.name)]
+            jobs = reduce(Jobs.without, own, jobs)
+        return replace(self, pipes=self.pipes.after(step), jobs=jobs)
 
     def _check_progress(self, progress: Progress) -> None:
         """Raise `ChangeRunning` if a move must wait for a purge. Its target repeats the report."""
@@ -434,6 +475,7 @@ class MetaState:
             ttls=self.ttls.without(path),
             backups=self.backups.with_restore(path, None),
             continuous_queries=self.continuous_queries.without(path),
+            pipes=self.pipes.without(path),
             placement=self.placement.without(path),
             tag_keys=self.tag_keys.without(path),
         )
@@ -459,6 +501,7 @@ class MetaState:
             self.continuous_queries.digest,
             self.ttls.encode(),
             str(self.generation_of(database)).encode(),
+            *(pipe.name.encode() for pipe in self.pipes.readers_of(database)),
         )
         return blake2b(b"".join(map(blob, parts)), digest_size=16).digest()
 

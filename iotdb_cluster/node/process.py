@@ -42,6 +42,7 @@ from iotdb_cluster.services.backups import BackupService
 from iotdb_cluster.services.current.record_batches import current_codec
 from iotdb_cluster.services.devices import DeviceService
 from iotdb_cluster.services.methods import client_service, current_client_service, data_service, meta_service
+from iotdb_cluster.services.pipes import PipeService
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings, new_secret
@@ -152,7 +153,9 @@ class NodeProcess:
         settings, node = self._settings, self._node
         parts = node.parts()
         clients = Clients(parts.node, parts.writes, node, self._gateway_key)
-        client = client_service(ClientService(clients, node), BackupService(parts), DeviceService(clients))
+        client = client_service(
+            ClientService(clients, node), BackupService(parts), DeviceService(clients), PipeService(clients)
+        )
         current = current_codec(codec.limits)
         dialects = {
             dialect: (current_client_service(clients, dialect), current)

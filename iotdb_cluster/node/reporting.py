@@ -15,6 +15,7 @@ from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import CopyProgress
 from iotdb_cluster.controllers.purges import PurgeController
 from iotdb_cluster.controllers.reachability import Reachability
+from iotdb_cluster.controllers.retention.pipe_reports import pipe_reports
 from iotdb_cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.metagroup.introductions import Introductions
@@ -116,6 +117,7 @@ def node_report(
         ),
         continuous_queries=queries,
         jobs=job_reports(state, agreed_time_ns),
+        pipes=pipe_reports(state, agreed_time_ns),
     )
     return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
 

@@ -133,9 +133,9 @@ class Writes:
         region_plans = [each for plan in plans for each in _narrowed(plan, state, series)]
         if not region_plans:
             raise PathNotFound(f"{plans[0].path} matches no database")
-        # A continuous query may have results of a database that records no changes yet.
+        # A continuous query or a pipe may have passed on points of a database that records no changes yet.
         met = sorted({each.database for each in region_plans})
-        watched = [path for path in met if any(query.watches(path) for query in state.continuous_queries.queries)]
+        watched = [path for path in met if state.is_watched(path)]
         starts = [
             RegionPlan(path, state.generation_of(path), encode_plan(start_recording_plan(path))) for path in watched
         ]

@@ -6,21 +6,14 @@ The called node passes them on to the members of the data groups, so the command
 
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import UTC
-from functools import partial
-from itertools import chain
 from typing import cast
-
-import numpy as np
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import (
     MalformedInput,
     MetadataRefused,
     NoLeader,
-    PathExists,
     RequestError,
-    RowsNotWritten,
     Unsupported,
 )
 from iotdb_cluster.metagroup.backups import (
@@ -35,28 +28,20 @@ from iotdb_cluster.metagroup.backups import (
 from iotdb_cluster.metagroup.continuous_query_steps import RULES_ADDED, RulesAdded, read_continuous_query_step
 from iotdb_cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.metagroup.snapshot import encode_state
-from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.generations import of_generations
-from iotdb_cluster.payloads.moves import in_slots
-from iotdb_cluster.payloads.plans import decode_plan, encode_plan, target_of
+from iotdb_cluster.payloads.plans import decode_plan, target_of
 from iotdb_cluster.payloads.reader import read_all
-from iotdb_cluster.pending import gather
-from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
-from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import NotLeader
 from iotdb_cluster.requests.audit import audited
-from iotdb_cluster.requests.ingest.layout import PlacedBlock
 from iotdb_cluster.requests.permissions import Permissions
+from iotdb_cluster.requests.series_copies import create_copies, send_by_region
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.continuous_queries import add_query
 from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.generations import Named
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
-from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan, PlanKind
-from iotdb_cluster.types.schema import ALIAS, Measurement
+from iotdb_cluster.types.plans import CreateSeriesPlan, PlanKind
 from iotdb_cluster.wire import structs
 
 
@@ -207,7 +192,7 @@ class BackupService:
                 raise MetadataRefused(
                     f"{database} was dropped while it was restored, or another restore has taken over"
                 )
-            await self._send_by_region(database, plans, deadline, allows_twins=True)
+            await send_by_region(self._node, database, plans, deadline, allows_twins=True)
 
         await self._node.group_client.retry_while_moving(attempt, deadline)
 
@@ -236,54 +221,8 @@ class BackupService:
             if database not in self._node.cluster.ready_state().databases:
                 await self._parts.writes.databases.create(database, deadline, limit)
                 await self._node.cluster.catch_up(deadline)
-            context = self._context
-            query = QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG, UTC, self._node.precision)
             creations = [cast(CreateSeriesPlan, decode_plan(plan)) for plan in plans]
-            creations, without_alias = await _without_taken_aliases(creations, CatalogReader(self._node, query))
-            send = partial(
-                self._send_by_region, database, list(map(encode_plan, creations)), deadline, allows_twins=False
-            )
-            await self._node.group_client.retry_while_moving(send, deadline)
-            return without_alias
-
-    async def _send_by_region(
-        self, database: str, plans: Sequence[bytes], deadline: Deadline, *, allows_twins: bool
-    ) -> None:
-        """With `allows_twins`, a series and a device of a spread database may get the same path in one group."""
-        state, table = self._node.cluster.ready_state(), self._node.cluster.ready_table()
-        is_copy = allows_twins and table.slot_map.is_spread(database)
-        parts = _by_region(table, database, state.named_generation(database), plans, is_copy=is_copy)
-        outcomes = await gather([self._node.group_client.leader(group, own, deadline) for group, own in parts.items()])
-        for outcome in chain.from_iterable(outcomes):
-            if isinstance(outcome, RowsNotWritten):
-                raise outcome.refusals[0][0]
-            # An earlier attempt may have created the series.
-            if outcome is not None and outcome.code != PathExists.code:
-                raise outcome
-
-
-async def _without_taken_aliases(
-    plans: Sequence[CreateSeriesPlan], catalog: CatalogReader
-) -> tuple[list[CreateSeriesPlan], list[str]]:
-    """Remove the aliases that mean other series by now. Also returns the paths of the series that have lost one."""
-    alias_paths = {
-        paths.series_path(device, new.name): paths.series_path(device, paths.node_of(value))
-        for plan in plans
-        for device in plan.devices
-        for new in plan.measurements
-        for key, value in new.props
-        if key == ALIAS
-    }
-    found = await catalog.named(list(alias_paths.values())) if alias_paths else {}
-    losers = {series for series, alias in alias_paths.items() if any(each.path != series for each in found[alias])}
-
-    def allowed(plan: CreateSeriesPlan, new: Measurement) -> Measurement:
-        if losers.isdisjoint(paths.series_path(device, new.name) for device in plan.devices):
-            return new
-        return replace(new, props=tuple(pair for pair in new.props if pair[0] != ALIAS))
-
-    changed = [replace(plan, measurements=tuple(allowed(plan, new) for new in plan.measurements)) for plan in plans]
-    return changed, sorted(losers)
+            return await create_copies(self._node, database, creations, deadline)
 
 
 def _names_in(step: BackupStep | RulesAdded) -> list[str]:
@@ -293,21 +232,3 @@ def _names_in(step: BackupStep | RulesAdded) -> list[str]:
     if isinstance(step, RulesAdded):
         return [*(query.name for query in step.queries), *(rule for rule, _ in step.ttls)]
     return []
-
-
-def _by_region(
-    table: PartitionTable, database: str, generation: Named, plans: Sequence[bytes], *, is_copy: bool
-) -> dict[GroupId, list[bytes]]:
-    """Divide series and blocks among the groups of their devices."""
-    found: dict[GroupId, list[bytes]] = {}
-    for plan in (cast(BlockPlan | CreateSeriesPlan, decode_plan(data)) for data in plans):
-        devices = plan.block.devices if isinstance(plan, BlockPlan) else plan.devices
-        groups = [table.region_of(database, device).group for device in devices]
-        for group, slots in (region for region in table.regions_of(database) if region.group in groups):
-            own, part = [place for place, each in enumerate(groups) if each == group], plan
-            if isinstance(plan, BlockPlan):
-                part = replace(plan, block=PlacedBlock(plan.block, np.arange(plan.block.rows)).of_devices(own).block)
-            else:
-                part = replace(plan, devices=tuple(devices[place] for place in own), is_copy=is_copy)
-            found.setdefault(group, []).append(in_slots(slots, of_generations(generation, encode_plan(part))))
-    return found

@@ -21,6 +21,7 @@ from iotdb_cluster.services.peers.error_kinds import kind_to_send
 from iotdb_cluster.services.peers.fragments import FragmentService
 from iotdb_cluster.services.peers.meta import MetaService
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.services.pipes import PipeService, pipe_refusal
 from iotdb_cluster.services.v2020.client import PROTOCOL_V1, ClientService
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.wire import structs, structs_v3
@@ -105,6 +106,7 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
         "fetchRows": Method(queries.fetch_rows, NODE),
         "scanGroup": Method(queries.scan_group, NODE),
         "lastPoints": Method(queries.last_points, NODE),
+        "changedTimes": Method(queries.changed_times, NODE),
         "runningQueries": Method(queries.running_queries, NODE),
         "refusedWrites": Method(queries.refused_writes, NODE),
     }
@@ -113,7 +115,9 @@ def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
     )
 
 
-def client_service(service: ClientService, backups: BackupService, devices: DeviceService) -> Service:
+def client_service(
+    service: ClientService, backups: BackupService, devices: DeviceService, pipes: PipeService
+) -> Service:
     """The client port for IoTDB 0.10's interface: `TSIService`, with the extension."""
     executed = _in_answer(structs.TSExecuteStatementResp)
     batch_executed = _in_answer(structs.TSExecuteBatchStatementResp)
@@ -162,6 +166,13 @@ def client_service(service: ClientService, backups: BackupService, devices: Devi
         "schemaVersion": Method(devices.schema_version, SESSION, _in_answer(structs.SchemaVersionAnswer)),
         "listDevices": Method(devices.list_devices, SESSION, _in_answer(structs.DevicesAnswer)),
         "scanDevices": Method(devices.scan_devices, SESSION, _in_answer(structs.ScanAnswer)),
+        "pipeView": Method(pipes.view, SESSION, pipe_refusal),
+        "pipeStep": Method(pipes.step, SESSION, pipe_refusal),
+        "pipeSchema": Method(pipes.schema, SESSION, pipe_refusal),
+        "pipeTallies": Method(pipes.tallies, SESSION, pipe_refusal),
+        "pipeSeries": Method(pipes.series, SESSION, pipe_refusal),
+        "pipeRows": Method(pipes.rows, SESSION, pipe_refusal),
+        "pipeRemovals": Method(pipes.removals, SESSION, pipe_refusal),
         "backupCatalog": Method(backups.catalog, SESSION),
         "backupOffer": Method(backups.offer, SESSION),
         "backupRead": Method(backups.read, SESSION),

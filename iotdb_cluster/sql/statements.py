@@ -255,6 +255,21 @@ class DropJob(Statement):
 
 
 @dataclass(frozen=True, slots=True)
+class DropPipe(Statement):
+    """DROP PIPE."""
+
+    name: str
+    if_exists: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ClearPipeLosses(Statement):
+    """ALTER PIPE name CLEAR LOSSES."""
+
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class NoEffect(Statement):
     """SET SQL_DIALECT=TREE, or a statement about properties, labels or watermarks, which did nothing in 2020 either."""
 

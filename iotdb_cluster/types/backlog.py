@@ -1,4 +1,4 @@
-"""The times of changed points that continuous queries still have to look at."""
+"""The times of changed points that continuous queries and pipes still have to look at."""
 
 from collections.abc import Iterable
 from itertools import pairwise
@@ -33,17 +33,49 @@ class Backlog(NamedTuple):
     waiting: tuple[Span, ...] = ()
 
     def with_changes(self, spans: Iterable[Span]) -> "Backlog":
-        return self._replace(waiting=_joined([*self.waiting, *spans]))
+        return self._replace(waiting=joined([*self.waiting, *spans]))
+
+    def with_taken(self, spans: Iterable[Span]) -> "Backlog":
+        """More work, which the worker itself has found."""
+        return self._replace(taken=joined([*self.taken, *spans]))
+
+    def without(self, done: Iterable[Span]) -> "Backlog":
+        """For a worker that takes its times in any order."""
+        return self._replace(taken=joined(subtracted(self.taken, done)))
 
     def after_step(self, until: int, *, takes: bool) -> "Backlog":
         """The taken times before `until` are done. With `takes`, the waiting ones are next."""
         left = [span._replace(first=max(span.first, until)) for span in self.taken if span.last >= until]
         if takes:
-            return Backlog(self.round + 1, _joined([*left, *self.waiting]))
+            return Backlog(self.round + 1, joined([*left, *self.waiting]))
         return Backlog(self.round + 1, tuple(left), self.waiting)
 
 
-def _joined(spans: Iterable[Span]) -> tuple[Span, ...]:
+def within(spans: Iterable[Span], times: Span) -> list[Span]:
+    """The parts of some spans that lie in these times."""
+    parts = [span._replace(first=max(span.first, times.first), last=min(span.last, times.last)) for span in spans]
+    return [part for part in parts if part.first <= part.last]
+
+
+def subtracted(spans: Iterable[Span], done: Iterable[Span]) -> list[Span]:
+    """What is left of some spans. A span of a DELETE is ended only by one with the same pattern."""
+    left = list(spans)
+    for first, last, deleted in done:
+        parts = [
+            part
+            for span in left
+            for part in (
+                [span._replace(last=min(span.last, first - 1)), span._replace(first=max(span.first, last + 1))]
+                if span.deleted == deleted and first <= last
+                else [span]
+            )
+        ]
+        left = [part for part in parts if part.first <= part.last]
+    return left
+
+
+def joined(spans: Iterable[Span]) -> tuple[Span, ...]:
+    """At most `SPANS_MAX` spans that cover these. They are sorted, and those of writes come first."""
     found: list[Span] = []
     for span in sorted(spans, key=lambda span: (span.deleted, span.first)):
         if found and found[-1].deleted == span.deleted and span.first <= found[-1].last + 1:

@@ -44,6 +44,8 @@ class EntryKind(IntEnum):
     """Meta log: a data group has deleted what it had of dropped databases."""
     JOB = 40
     """Meta log: a job has reported, or is removed from the list."""
+    PIPE = 41
+    """Meta log: a step of a pipe, at its edge or at its centre."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -72,6 +74,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.PURGE: FORMAT_5,
     EntryKind.TERM_START: FORMAT_5,
     EntryKind.JOB: FORMAT_6,
+    EntryKind.PIPE: FORMAT_6,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

@@ -74,6 +74,7 @@ class Feature(Enum):
     EXPIRY_PAUSES = FORMAT_6, "waits of an expiry that leave out the time without power"
 
     JOBS = FORMAT_6, "reports of jobs"
+    PIPES = FORMAT_6, "pipes"
 
     RELUCTANT_NODES = FORMAT_6, "probes that tell the speed of a disk, and why a node should not lead"
 

@@ -91,10 +91,11 @@ class JobStatus:
 
     def with_safe_texts(self) -> "JobStatus":
         """The status with its texts cut to their limit, and without characters that a terminal must not get."""
-        fault, drop = (each and each._replace(text=_safe(each.text)) for each in (self.last_fault, self.last_drop))
-        return replace(self, name=printable(self.name), reason=_safe(self.reason), last_fault=fault, last_drop=drop)
+        fault, drop = (each and each._replace(text=safe_text(each.text)) for each in (self.last_fault, self.last_drop))
+        return replace(self, name=printable(self.name), reason=safe_text(self.reason), last_fault=fault, last_drop=drop)
 
 
-def _safe(text: str) -> str:
+def safe_text(text: str) -> str:
+    """A text from a client as the meta log may keep it: cut, and escaped."""
     shown = printable(text[: TEXT_MAX_CHARACTERS + 1])
     return shown if len(shown) <= TEXT_MAX_CHARACTERS else shown[: TEXT_MAX_CHARACTERS - 3] + "..."

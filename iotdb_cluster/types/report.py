@@ -126,6 +126,25 @@ class JobReport:
 
 
 @dataclass(frozen=True, slots=True)
+class PipeReport:
+    """A pipe that reads a database of this cluster, or writes to one."""
+
+    name: str
+    is_incoming: bool
+    lag_s: int = 0
+    """All that the edge had acknowledged so long ago is at the centre."""
+    interval_s: int = 0
+    leaves_out: bool = False
+    left_out: str = ""
+    losses: int = 0
+    first_loss: str = ""
+    holds_expiry: bool = False
+
+    def without_paths(self) -> "PipeReport":
+        return dataclasses.replace(self, left_out="", first_loss="")
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
 
@@ -241,6 +260,7 @@ class Report:
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
     continuous_queries: tuple[QueryReport, ...] = ()
     jobs: tuple[JobReport, ...] = ()
+    pipes: tuple[PipeReport, ...] = ()
 
     @property
     def meta(self) -> GroupReport | None:
@@ -277,13 +297,14 @@ class Report:
         return self.bytes_on(node) / max(1, sum(self.group_bytes.values()))
 
     def seen(self, sees: Callable[[str], bool]) -> "Report":
-        """The report without the databases that a user may not see, and without the texts of queries and jobs."""
+        """The report without the databases that a user may not see, and the texts of queries, jobs and pipes."""
         names = ("storage_groups", "databases", "buckets")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
         # A message may name any series, also of a database that the user sees only in part.
         queries = tuple(query.without_paths() for query in self.continuous_queries)
         jobs = tuple(job.without_texts() for job in self.jobs)
-        return dataclasses.replace(self, **kept, continuous_queries=queries, jobs=jobs)
+        pipes = tuple(pipe.without_paths() for pipe in self.pipes)
+        return dataclasses.replace(self, **kept, continuous_queries=queries, jobs=jobs, pipes=pipes)
 
     def to_json(self) -> str:
         # `dataclasses.asdict` would copy every number first.

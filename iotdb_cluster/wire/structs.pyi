@@ -24,6 +24,14 @@ class CatalogAnswer(_Struct):
     nodes: Sequence[str]
     createdAt: dict[str, int] | None = ...
 
+class ChangedTimesRequest(_Struct):
+    header: Node
+    database: str
+    slots: Sequence[int]
+    slot_count: int
+    consistency: str
+    deadline_ms: int
+
 class CheckLogRequest(_Struct):
     heartbeat: HeartBeatRequest
     follower: int
@@ -245,6 +253,11 @@ class Opening(_Struct):
 class PathKeys(_Struct):
     path: str
     keys: Sequence[str]
+
+class PipeAnswer(_Struct):
+    status: TSStatus
+    body: bytes | None = ...
+    isFinal: bool | None = ...
 
 class ProposeAnswer(_Struct):
     statuses: Sequence[TSStatus]

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.controllers.agreed_time import AgreedClock
+from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of, has_ttl
 from iotdb_cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows, statement_of
 from iotdb_cluster.datagroup.groups import DataGroups
@@ -84,10 +85,11 @@ class ContinuousQueryController:
             return
         clock = self._context.clock
         begun_ms, has_worked = clock.now_ms(), False
-        if self._cluster.state.continuous_queries.queries or self._cluster.state.jobs.jobs:
-            # A node that leads nothing needs the time, too: it reports the lag of each query, and silent jobs.
+        state = self._cluster.state
+        if state.continuous_queries.queries or state.jobs.jobs or state.pipes:
+            # A node that leads nothing needs the time, too: it reports the lag of each query and pipe, and silent jobs.
             await self._agreed_clock.refresh_if_old()
-        if self._cluster.state.continuous_queries.queries:
+        if state.continuous_queries.queries or state.pipes.outgoing:
             await self._report_led_groups()
         meta = self._cluster.member
         if meta is not None and meta.raft.is_leader:
@@ -109,15 +111,22 @@ class ContinuousQueryController:
                     await self._report(member, path)
 
     async def _report(self, member: DataGroupMember, path: str) -> None:
-        """Report the changes of a database once they affect a due window. So most writes need no entry."""
+        """Report the changes of a database once they affect a due window. So most writes need no entry.
+
+        The sender of a pipe collects the changes itself. While it is away, they are reported before they expire.
+        """
         state, deadline = self._cluster.state, self._context.write_deadline
         now = state.precision.from_ns(self._agreed_clock.estimate_ns())
         watching = [
             statement_of(one, state.precision).schedule for one in state.continuous_queries.queries if one.watches(path)
         ]
-        if not watching or state.database_of(path) != path:
+        ends = [schedule.end_of(schedule.due(now) - 1) for schedule in watching]
+        if state.pipes.readers_of(path) and has_ttl(state, path):
+            soon_ns = self._agreed_clock.estimate_ns() + GRACE_MS * 1_000_000
+            ends.append(max(expiry_in(path, expiry_of(state, soon_ns)).values()) + 1)
+        if not ends or state.database_of(path) != path:
             return  # While it is being restored, queries do not find its series.
-        due_end = max(schedule.end_of(schedule.due(now) - 1) for schedule in watching)
+        due_end = max(ends)
         for _ in range(2):  # The first step takes the changes, and the second one reports them.
             changes = member.store.changes_of(path)
             if changes.has_reported(due_end - 1):

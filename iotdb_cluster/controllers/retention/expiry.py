@@ -4,7 +4,7 @@ Only the leader of a group looks at the time. It proposes entries that say up to
 expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
 leader does not rely on its own clock alone: it asks the other nodes for the time.
 
-A database that continuous queries read expires by `requests/continuous/guarded_expiry.py` instead.
+A database that continuous queries or pipes read expires by `requests/continuous/guarded_expiry.py` instead.
 """
 
 from collections.abc import Mapping
@@ -70,8 +70,7 @@ def has_ttl(state: MetaState, database: str) -> bool:
 
 def needs_guard(state: MetaState, database: str) -> bool:
     """True if the meta log decides how far a database expires, or is about to."""
-    queries = state.continuous_queries
-    is_read = queries.guard_of(database) is not None or bool(queries.readers_of(database))
+    is_read = state.continuous_queries.guard_of(database) is not None or state.is_read(database)
     return is_read and supports(state.format, Feature.WAITING_EXPIRY)
 
 

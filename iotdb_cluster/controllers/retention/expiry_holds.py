@@ -1,11 +1,13 @@
-"""Decides how far a database may expire while continuous queries have yet to read its points."""
+"""Decides how far a database may expire while continuous queries or pipes have yet to read its points."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
 
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause, WaitPause
-from iotdb_cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, SeenQuery
+from iotdb_cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, PipeWait, SeenQuery
+from iotdb_cluster.metagroup.pipe import Pipe
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix, nodes_of
@@ -22,7 +24,8 @@ _LEAST_INTERVAL_MS = 1_000
 class ExpiryHolds:
     """The expiry of one guarded database, by one state of the meta group and one time.
 
-    A query holds the points of the devices that it reads, from its first pending window on.
+    A query holds the points of the devices that it reads, from its first pending window on. A pipe holds those of all
+    devices, from its first pending time on.
     """
 
     def __init__(self, state: MetaState, database: str, time_ns: int) -> None:
@@ -32,6 +35,7 @@ class ExpiryHolds:
         self._guard = state.continuous_queries.guard_of(database) or GuardedExpiry(database)
         self._pending = PendingWindows(state.continuous_queries, state.precision, self._now)
         self._readers = state.continuous_queries.readers_of(database)
+        self._pipes = state.pipes.readers_of(database)
         self._rules = {query.name: sorted(set(_rules_read_by(query, database))) for query in self._readers}
         self._by_ttl = expiry_in(database, expiry_of(state, time_ns))
         self._needed = {query.name: self._pending.needed_from(query) for query in self._readers}
@@ -42,12 +46,18 @@ class ExpiryHolds:
         return bool(self._holders(self._needed))
 
     @property
+    def holding_pipes(self) -> list[str]:
+        """The pipes that have yet to send points that have expired."""
+        return [pipe.name for pipe in self._pipes if self._until_unsent(self._by_ttl, [pipe]) != self._by_ttl]
+
+    @property
     def must_know_until(self) -> int:
         """The meta group must know all changes up to this time, or else they could be deleted unread.
 
         That is the end of the last window that the deletion reaches.
         """
-        allowed, ends = self._allowed(self._needed, None), [LEAST_TIME]
+        allowed = self._allowed(self._needed, None)
+        ends = list(allowed.values()) if self._pipes else [LEAST_TIME]
         for query in self._readers:
             cut, schedule = self._latest_of(query, allowed), self._pending.schedule_of(query)
             if cut >= schedule.boundary:
@@ -59,17 +69,26 @@ class ExpiryHolds:
         expired = self._latest_of(query, self._by_ttl)
         return None if expired == LEAST_TIME else self._now - expired - 1
 
-    def step(self, *, knows_changes: bool, max_wait_s: int, interval_ms: int) -> ExpiryAllowed:
+    def step(
+        self, *, knows_changes: bool, max_wait_s: int, interval_ms: int, is_disk_low: bool = False
+    ) -> ExpiryAllowed:
         """The entry that allows as much as possible. Rounds are due once in `interval_ms`.
 
         No point stays longer than `max_wait_s` after it has expired, not counting the time in which no rounds ran.
+        That limit is for queries. A station may be cut off for months, so only a low disk ends the wait for a pipe.
         """
+        max_wait_s = 0 if is_disk_low else max_wait_s
         # Changes that are not reported yet may be at any time.
         needed = self._needed if knows_changes else dict.fromkeys(self._needed, LEAST_TIME + 1)
         since = self._guard.since if self._guard.waits_for else self._now
         pause = self._pause(needed, interval_ms) if max_wait_s else WaitPause()
         max_wait = max_wait_s * self._state.precision.per_second + pause.length
         allowed = self._allowed(needed, max_wait if self._now - since >= max_wait else None)
+        pipe_wait = PipeWait.LASTS
+        if self._pipes and is_disk_low:
+            pipe_wait = PipeWait.ENDS if knows_changes else PipeWait.ENDS_BLINDLY
+        else:
+            allowed = self._until_unsent(allowed, self._pipes, knows_changes=knows_changes)
         cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}
         losses = [
             Loss(name, LossCause.EXPIRED_UNREAD, self._database, needed[name], cut)
@@ -81,7 +100,8 @@ class ExpiryHolds:
         if waits_for:
             guard = guard._replace(waits_for=waits_for, since=since, pause=pause)
         basis = self._state.expiry_basis(self._database)
-        return ExpiryAllowed(guard, basis, self._seen(cuts), tuple(losses), ends_guard=not self._readers)
+        ends_guard = not self._state.is_read(self._database)
+        return ExpiryAllowed(guard, basis, self._seen(cuts), tuple(losses), ends_guard, pipe_wait)
 
     def first_step(self) -> ExpiryAllowed:
         """The entry that guards the database. Until then it has followed its time to live, which is recorded."""
@@ -112,6 +132,16 @@ class ExpiryHolds:
             time = min([by_ttl, *(time for held, time in holds if _includes(held, rule))])
             allowed[rule] = time if max_wait is None else max(time, by_ttl - max_wait)
         return allowed
+
+    def _until_unsent(
+        self, allowed: Mapping[str, int], pipes: Sequence[Pipe], *, knows_changes: bool = True
+    ) -> dict[str, int]:
+        """Allow nothing more from the first time on that a pipe has yet to send."""
+        held, before = dict(allowed), dict(self._guard.allowed)
+        for pipe, rule in product(pipes, allowed):
+            deleted = expired_for(rule, before)
+            held[rule] = min(held[rule], pipe.first_pending_after(deleted) - 1 if knows_changes else deleted)
+        return held
 
     def _latest_of(self, query: ContinuousQuery, times: Mapping[str, int]) -> int:
         """The latest of the times of the devices that a query reads."""

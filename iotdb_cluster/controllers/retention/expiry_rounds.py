@@ -1,4 +1,4 @@
-"""Chooses when the leader of the meta group expires the databases that continuous queries read."""
+"""Chooses when the leader of the meta group expires the databases that continuous queries or pipes read."""
 
 from collections.abc import Awaitable, Callable
 
@@ -36,7 +36,7 @@ class ExpiryRounds:
         """`time_ns` is an estimate. It only chooses the moment, and a round asks the nodes for the time."""
         state, now_ms = self._cluster.state, self._context.clock.now_ms()
         queries = state.continuous_queries
-        if not (queries.guarded or (queries.queries and state.ttls)):
+        if not (queries.guarded or ((queries.queries or state.pipes.outgoing) and state.ttls)):
             return
         if queries.digest != self._digest:
             self._digest, self._changed_at_ms = queries.digest, now_ms
@@ -58,7 +58,7 @@ class ExpiryRounds:
             return may_be_early and has_ttl(state, database)
         if now_ms - self._changed_at_ms < interval_ms and any(queries.find(name) is None for name in guard.waits_for):
             return False  # A query is changed by DROP and CREATE. The points that waited for it must outlive that.
-        if not queries.readers_of(database):
+        if not state.is_read(database):
             return may_be_early and now_ms - self._changed_at_ms >= interval_ms
         if idle_ms >= interval_ms:
             return has_ttl(state, database)

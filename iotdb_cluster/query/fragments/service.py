@@ -40,6 +40,7 @@ from iotdb_cluster.timeseries.read.last_points import LastPoints, LastPointSearc
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Slot
@@ -82,6 +83,15 @@ class Fragments:
         context = self._context(request)
         member = await self._level(request, context.deadline, request.slots)
         return read_page(self._node, member, request, context)
+
+    async def changed_times(self, request: calls.ChangesRequest) -> Backlog | None:
+        """None if the group has nothing of the database. Raises `SlotMoving` if a slot cannot be read here."""
+        member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
+        has_database = request.database in member.store.databases()
+        backlog = member.store.changes_of(request.database).backlog
+        check_held(member, request.slots)
+        check_known(member, request.slots, request.slot_count)
+        return backlog if has_database else None
 
     async def last_points(self, request: calls.LastPointsRequest) -> bytes:
         """The last points of the first series, encoded. Raises `SlotMoving` if a slot cannot be read here."""

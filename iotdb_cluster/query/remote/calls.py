@@ -12,6 +12,7 @@ from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.refusal_log import Writer
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.frozen import value
@@ -60,6 +61,16 @@ class ScanRequest(ReadRequest):
     database: str
     scan: DeviceScan
     max_cells: int
+    slots: Sequence[Slot]
+    slot_count: int
+    """As in `SeriesRequest`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChangesRequest(ReadRequest):
+    """Read the changed times of a database that the group has yet to report. `slots` are those of its region."""
+
+    database: str
     slots: Sequence[Slot]
     slot_count: int
     """As in `SeriesRequest`."""
@@ -150,6 +161,9 @@ class FragmentCalls(Protocol):
 
     async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
         """Since format 5. Raises `SlotMoving`."""
+
+    async def changed_times(self, at: Node, request: ChangesRequest) -> Backlog | None:
+        """Since format 6. None if the group has nothing of the database. Raises `SlotMoving`."""
 
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
         """Since format 5. The points of the first series, as many as fit into a response. Raises `SlotMoving`."""

@@ -27,10 +27,6 @@ _REGIONS = (
 _PARAMETERS = ("memtable_limit_mb", "log_keep_mb", "query_memory_limit_mb", "query_timeout_ms", "fetch_size")
 _NEVER_EXIST = {
     "triggers": ("TriggerName", "Event", "Type", "State", "PathPattern", "ClassName", "NodeID"),
-    "pipes": (
-        "ID", "CreationTime", "State", "PipeSource", "PipeProcessor", "PipeSink", "ExceptionMessage",
-        "RemainingEventCount", "EstimatedRemainingSeconds",
-    ),
     "device templates": ("TemplateName",),
 }  # fmt: skip
 """Other objects of Apache IoTDB. Nobody can create them here, but tools may ask for a list."""

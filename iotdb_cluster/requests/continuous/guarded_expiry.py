@@ -1,4 +1,4 @@
-"""Expires the databases that continuous queries read (docs/internals/retention.md, "Expiry that waits").
+"""Expires the databases that continuous queries or pipes read (docs/internals/retention.md, "Expiry that waits").
 
 The data groups of such a database delete only what the meta log allows. One round has four steps:
 
@@ -61,11 +61,11 @@ class GuardedExpiries:
         self._group_client = group_client
 
     async def guard(self, database: str, deadline: Deadline) -> None:
-        """Begin to guard a database that a query reads, and record what its time to live has deleted until now."""
+        """Begin to guard a database that a query or pipe reads, and record what its time to live has deleted."""
         for attempts_left in reversed(range(_ATTEMPTS)):
             state = await self._fresh_state(deadline)
-            queries = state.continuous_queries
-            if queries.guard_of(database) or not queries.readers_of(database) or database not in state.databases:
+            is_guarded = state.continuous_queries.guard_of(database) is not None
+            if is_guarded or not state.is_read(database) or database not in state.databases:
                 return
             time_ns = await self._time_ns(state, database)
             if time_ns:
@@ -128,11 +128,13 @@ class GuardedExpiries:
                 if knows_changes or is_last:
                     break
             await self.pause_for_reports()
-        max_wait_s = self._context.settings.ttl_max_wait_s
-        if (holds.is_held or not knows_changes) and await self._has_low_disk(state, database):
-            max_wait_s = 0
-        interval_ms = self._context.settings.ttl_check_interval_ms
-        return holds.step(knows_changes=knows_changes, max_wait_s=max_wait_s, interval_ms=interval_ms)
+        waits = holds.is_held or bool(holds.holding_pipes) or not knows_changes
+        return holds.step(
+            knows_changes=knows_changes,
+            max_wait_s=self._context.settings.ttl_max_wait_s,
+            interval_ms=self._context.settings.ttl_check_interval_ms,
+            is_disk_low=waits and await self._has_low_disk(state, database),
+        )
 
     async def _enter(self, step: ExpiryAllowed, deadline: Deadline, attempts_left: int) -> bool:
         """False if the entry was outdated, and may be planned again."""

@@ -13,6 +13,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.payloads.entries import encode_close_file
 from iotdb_cluster.query.context import CONSISTENCY_STRONG
+from iotdb_cluster.requests.pipes.statements import warning_of_holding_pipes
 from iotdb_cluster.requests.statements.continuous_queries import warning_of_waiting_expiry
 from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.requests.statements.short_ttls import short_ttl_warnings
@@ -154,6 +155,7 @@ class DatabaseStatements:
         node = self._node
         await TtlChanges(node.context, node.cluster, node.group_client).set(path, ttl_ms, self._deadline)
         self._update.warn(warning_of_waiting_expiry(self._node.cluster.ready_state(), path))
+        self._update.warn(warning_of_holding_pipes(self._node, path))
         for warning in short_ttl_warnings(node, databases_of_rule(node.cluster.ready_state(), path)):
             self._update.warn(warning)
 

@@ -20,6 +20,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.into.select_into import SelectInto
 from iotdb_cluster.requests.jobs import show_jobs
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
+from iotdb_cluster.requests.pipes.statements import show_pipe_losses, show_pipes
 from iotdb_cluster.requests.refusals import record_refusals, show_refused_writes
 from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
@@ -176,6 +177,10 @@ class Statements:
             return await show_losses(self._node, session, context.deadline)
         if statement.what == "refused writes":
             return await show_refused_writes(self._node, session)
+        if statement.what in ("pipes", "pipes details"):
+            return await show_pipes(self._node, session, context.deadline, with_details=statement.what != "pipes")
+        if statement.what == "pipe losses":
+            return await show_pipe_losses(self._node, session, context.deadline)
         if statement.what == "jobs":
             return await show_jobs(self._node, session, context.deadline)
         if statement.what == "queries":

@@ -11,6 +11,7 @@ from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.audit import audited_statement
 from iotdb_cluster.requests.jobs import drop_job
 from iotdb_cluster.requests.permissions import Permissions
+from iotdb_cluster.requests.pipes.statements import change_pipe
 from iotdb_cluster.requests.refusals import record_refusals
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
@@ -37,6 +38,8 @@ _AUDITED = (
     | sql.SetTtl
     | sql.UnsetTtl
     | sql.DropJob
+    | sql.DropPipe
+    | sql.ClearPipeLosses
     | ContinuousQueryChange
 )
 
@@ -133,6 +136,8 @@ class UpdateExecutor:
                 update.warn(warning)
             case sql.DropJob():
                 await drop_job(self._node, self._session, statement, update.deadline)
+            case sql.DropPipe() | sql.ClearPipeLosses():
+                update.warn(await change_pipe(self._node, self._session, statement, update.deadline))
             case sql.Flush(databases):
                 await self._databases.flush(databases)
             case sql.KillQueries(query_id):

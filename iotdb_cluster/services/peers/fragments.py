@@ -6,9 +6,11 @@ from typing import Any, Protocol
 
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import MalformedInput, SlotMoving
+from iotdb_cluster.metagroup.continuous_query import encode_backlog, read_backlog
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.devices import decode_page, encode_page
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
+from iotdb_cluster.payloads.reader import read_all
 from iotdb_cluster.query.cursors import OpenQueries
 from iotdb_cluster.query.fragments.service import Fragments
 from iotdb_cluster.query.functions.partial_aggregates import Function
@@ -16,6 +18,7 @@ from iotdb_cluster.query.functions.windows import Windows
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.refusal_log import Writer
 from iotdb_cluster.query.remote.calls import (
+    ChangesRequest,
     ExtentAnswer,
     ExtentRequest,
     LastPointsRequest,
@@ -38,6 +41,7 @@ from iotdb_cluster.services.devices import scan_of
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.services.peers.raft import Caller
 from iotdb_cluster.timeseries.read.last_points import LastPoints
+from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.refused_writes import RefusedWrite
@@ -84,6 +88,18 @@ class RemoteFragments:
         if len(page.counts) > len(request.scan.devices):
             raise MalformedInput(f"the other node read {len(page.counts)} of {len(request.scan.devices)} devices")
         return page
+
+    async def changed_times(self, at: Node, request: ChangesRequest) -> Backlog | None:
+        struct = structs.ChangedTimesRequest(
+            header=self._header(request.group),
+            database=request.database,
+            slots=request.slots,
+            slot_count=request.slot_count,
+            consistency=request.consistency,
+            deadline_ms=request.timeout_ms,
+        )
+        answer = await self._call(at, "changedTimes", struct, request.timeout_ms)
+        return read_all(read_backlog, "changed times", answer) if answer else None
 
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
         struct = structs.LastPointsRequest(
@@ -201,6 +217,11 @@ class FragmentService:
             slot_count=max(request.slot_count, SLOT_COUNT),
         )
         return encode_page(await self._fragments.scan_devices(asked))
+
+    async def changed_times(self, request: structs.ChangedTimesRequest, caller: Caller) -> bytes:
+        asked = ChangesRequest(*_read(request), request.database, request.slots, max(request.slot_count, SLOT_COUNT))
+        backlog = await self._fragments.changed_times(asked)
+        return b"" if backlog is None else encode_backlog(backlog)
 
     async def last_points(self, request: structs.LastPointsRequest, caller: Caller) -> bytes:
         asked = LastPointsRequest(*_read(request), decode_series(request.series), request.first, request.last)

@@ -12,7 +12,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import DropContinuousQuery
 from iotdb_cluster.sql.limits import MAX_CACHED_CHARACTERS, MAX_CACHED_STATEMENTS, MAX_STATEMENT_CHARACTERS
 from iotdb_cluster.sql.parse_error import ParseError
-from iotdb_cluster.sql.parser import accounts, continuous, data, jobs, schema, select, show, unsupported
+from iotdb_cluster.sql.parser import accounts, continuous, data, jobs, pipes, schema, select, show, unsupported
 from iotdb_cluster.sql.parser.reader import Reader, Source, raise_semantic_error
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020, Rules
 from iotdb_cluster.sql.statements import Statement
@@ -196,6 +196,8 @@ _ALL = _OF_2020 + _table({
     **dict.fromkeys(("ALTER CONTINUOUS QUERY", "ALTER CQ"), continuous.alter),
     **dict.fromkeys(("DROP CONTINUOUS QUERY", "DROP CQ"), lambda reader: DropContinuousQuery(reader.name())),
     "DROP JOB": jobs.drop,
+    "DROP PIPE": pipes.drop,
+    "ALTER PIPE": pipes.alter,
     "KILL QUERY": _kill,
     "KILL ALL QUERIES": lambda reader: sql.KillQueries(),
     **dict.fromkeys(("CLEAR CACHE", "CLEAR SCHEMA CACHE", "CLEAR QUERY CACHE", "CLEAR ALL CACHE"), _maintenance),

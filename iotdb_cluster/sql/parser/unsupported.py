@@ -39,7 +39,8 @@ _STATEMENTS = {
         "and the PostgreSQL port has more (docs/standard-sql.md)"
     ),
     rf"{_VERB} (PIPES?|PIPEPLUGINS?|PIPESINKS?|PIPESINKTYPE|PIPESERVER)": (
-        "pipes are not supported: copy points to another cluster with `iotdb-cluster export` and `iotdb-cluster import`"
+        "a pipe is no statement here: `iotdb-cluster pipe` creates and runs one (docs/pipes.md). "
+        "SHOW PIPES, DROP PIPE and ALTER PIPE name CLEAR LOSSES manage it"
     ),
     rf"{_VERB} (TOPICS?|SUBSCRIPTIONS?)": (
         "subscriptions are not supported: poll with SELECT and a condition on the time"

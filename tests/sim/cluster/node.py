@@ -21,6 +21,7 @@ from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.services.backups import BackupService
 from iotdb_cluster.services.devices import DeviceService
 from iotdb_cluster.services.methods import client_service, data_service, meta_service
+from iotdb_cluster.services.pipes import PipeService
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.settings import StoreSettings
@@ -171,7 +172,9 @@ class Process:
         self.node.introductions.newest_format = owner.newest_format
         parts = self.node.parts()
         clients = Clients(parts.node, parts.writes, self.node)
-        client = client_service(ClientService(clients, self.node), BackupService(parts), DeviceService(clients))
+        client = client_service(
+            ClientService(clients, self.node), BackupService(parts), DeviceService(clients), PipeService(clients)
+        )
         services = {
             settings.local_meta_port: meta_service(parts),
             settings.local_data_port: data_service(parts, clients.statements.queries),

@@ -19,6 +19,7 @@ from iotdb_cluster.client.admin.health import (
     job_checks,
     move_checks,
     node_checks,
+    pipe_checks,
     query_checks,
 )
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
@@ -61,6 +62,9 @@ CHECKS = (
     Check("query_failing", Severity.WARNING, query_checks.failing),
     Check("query_lagging", Severity.WARNING, query_checks.lagging),
     Check("expiry_waiting", Severity.WARNING, query_checks.expiry_waiting),
+    Check("pipe_points_lost", Severity.WARNING, pipe_checks.points_lost),
+    Check("pipe_failing", Severity.WARNING, pipe_checks.failing),
+    Check("pipe_lagging", Severity.WARNING, pipe_checks.lagging),
     Check("job_silent", Severity.WARNING, job_checks.silent),
     Check("job_waiting", Severity.WARNING, job_checks.waiting),
     Check("job_dropping", Severity.WARNING, job_checks.dropping),

@@ -6,6 +6,7 @@ from iotdb_cluster.client.admin.health.problem import Finding, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.jobs import JobTrouble
+from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.report import JobReport
 
 
@@ -15,10 +16,11 @@ def silent(survey: Survey) -> Iterator[Finding]:
         age = duration_text(job.report_age_s)
         what = f"stopped {age} ago" if job.state == "stopped" else f"has not reported for {age}"
         last_words = f" Its last report said: {job.reason.rstrip('.')}." if job.reason else ""
+        drop = "DROP PIPE" if job.kind == PIPE_JOB else f"DROP JOB {job.kind}"
         yield about_job(
             job,
             f"{what}.{last_words} Start it again, or check its log and its way to the cluster. If it is gone for "
-            f"good, run DROP JOB {job.kind} {quoted(job.name)}",
+            f"good, run {drop} {quoted(job.name)}",
         )
 
 

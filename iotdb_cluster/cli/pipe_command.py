@@ -1,0 +1,184 @@
+"""The command `iotdb-cluster pipe`."""
+
+import ipaddress
+import re
+import signal
+import sys
+from contextlib import closing
+from typing import Annotated, Any
+
+import structlog
+import typer
+
+from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
+from iotdb_cluster.cli.progress_bar import ProgressBar
+from iotdb_cluster.cli.target import client_nodes
+from iotdb_cluster.client.failover import Address, parse_addresses
+from iotdb_cluster.errors import CommandRefused, RequestError
+from iotdb_cluster.metagroup.pipe import PipeOptions
+from iotdb_cluster.node.logging import set_up_logging
+from iotdb_cluster.pipe.pace import Pace, Timer
+from iotdb_cluster.pipe.sender import PipeSender
+from iotdb_cluster.pipe.side import Side
+from iotdb_cluster.pipe.verification import Verification
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.sql.times import duration_of
+from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.paths import check_database, stored_path
+from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
+from iotdb_cluster.types.wording import counted
+
+log = structlog.get_logger()
+
+REFUSED_STATUS = 2
+"""The exit status if another start would not help. A service manager should not restart the sender then."""
+INTERVAL_RANGE_MS = (100, 31 * 86_400_000)
+_DIFFERENCES_SHOWN = 200
+
+
+class _Stopped(BaseException):
+    """A signal has come. It interrupts a call, which may wait long on a dead link."""
+
+
+def _option(metavar: str, text: str, *names: str, **more: Any) -> Any:
+    return typer.Option(*names, metavar=metavar, help=text, **{"show_default": False, **more})
+
+
+def _of_centre(metavar: str, text: str, name: str, **more: Any) -> Any:
+    return _option(metavar, text, envvar=f"IOTDB_TO_{name}", **more)
+
+
+def pipe(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Names the pipe on both sides, such as its station.")],
+    database: Annotated[str, _option("PATH", "The database at the edge.")],
+    to: Annotated[list[str], _option("HOST:CLIENT_PORT", "Nodes of the centre, repeated or with commas.")],
+    target: Annotated[
+        str | None, _option("PATH", "The database at the centre.", "--as", show_default="the same path")
+    ] = None,
+    every: Annotated[str, _option("DURATION", "How often changes are sent.", show_default=True)] = "10s",
+    deletes: Annotated[bool, typer.Option("--deletes", help="Carry DELETE to the centre, too.")] = False,
+    once: Annotated[bool, typer.Option("--once", help="Exit when all points from before the start are sent.")] = False,
+    verify: Annotated[
+        bool, typer.Option("--verify", help="Only compare the sides; exit with 1 if they differ.")
+    ] = False,
+    adopt: Annotated[bool, typer.Option("--adopt", help="Take over a target, after this edge was restored.")] = False,
+    max_kbit: Annotated[float | None, _option("NUMBER", "The most kbit/s on the link.", min=1)] = None,
+    to_user: Annotated[str, _of_centre("NAME", "User name at the centre.", "USER", show_default=True)] = "root",
+    to_password: Annotated[str, _of_centre("TEXT", "Password at the centre.", "PASSWORD")] = "root",
+    to_tls: Annotated[bool, typer.Option("--to-tls", help="TLS to the centre, with the system's authorities.")] = False,
+    to_ca_file: Annotated[str | None, _of_centre("FILE", "TLS to the centre, with this authority.", "CA_FILE")] = None,
+    to_cert_file: Annotated[str | None, _of_centre("FILE", "A client certificate for the centre.", "CERT_FILE")] = None,
+    to_key_file: Annotated[str | None, _of_centre("FILE", "Its private key.", "KEY_FILE")] = None,
+    node: NodeOption = None,
+    user: UserOption = "root",
+    password: PasswordOption = "root",
+) -> None:
+    """Copy a database to another cluster, and keep it up to date.
+
+    It sends the history, and then all changes, until it is stopped. --node names the edge, which has the database. The
+    passwords can come from IOTDB_PASSWORD and IOTDB_TO_PASSWORD.
+
+    \b
+    iotdb-cluster pipe ulm --database root.plant --to centre.example:6667 --as root.ulm
+    """
+    check_pipe_name(name)
+    if verify and (once or adopt):
+        raise CommandRefused("--verify changes nothing, so it takes neither --once nor --adopt")
+    source_path, target_path = stored_path(database), stored_path(target or database)
+    for path in (source_path, target_path):
+        check_database(path)
+    nodes, timer = _centre_nodes(to), Timer()
+    files = {"ca_file": to_ca_file, "cert_file": to_cert_file, "key_file": to_key_file}
+    # The flags and variables for TLS without "to" are those of the edge.
+    has_tls = to_tls or any(files.values())
+    options = PipeOptions(name, source_path, ",".join(map(address_text, nodes)), target_path, _interval(every), deletes)
+    set_up_logging(Settings(log_file=""))
+    if not has_tls and not all(_is_loopback(host) for host, _ in nodes):
+        log.warning("pipe_without_tls", remedy="anybody on the link can read the password and the points: --to-ca-file")
+    with (
+        closing(Side("at the edge", client_nodes(node), user, password, source_path, Pace(timer))) as edge,
+        closing(
+            Side("at the centre", nodes, to_user, to_password, target_path, Pace(timer, max_kbit), tls=has_tls, **files)
+        ) as centre,
+    ):
+        try:
+            if verify:
+                _verify(edge, centre, options)
+            else:
+                _send(edge, centre, PipeSender(edge, centre, options, once=once, may_adopt=adopt))
+        except RequestError as error:
+            complain(error.message)
+            sys.exit(REFUSED_STATUS if verify or isinstance(error, PipeRefused) else 1)
+
+
+def _send(edge: Side, centre: Side, sender: PipeSender) -> None:
+    def stop(*_: object) -> None:
+        # A second signal ends the process at once.
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, signal.SIG_DFL)
+        raise _Stopped
+
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, stop)
+    try:
+        sender.run()
+    except _Stopped:
+        edge.drop()
+        centre.drop()
+        sender.end("it was told to stop")
+        sys.exit(1 if sender.once else 0)
+    except RequestError as error:
+        sender.end(error.message)
+        raise
+    sender.end(None)
+    counts, kilobytes = sender.counts, centre.pace.link_bytes / 1_000
+    deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""
+    say(f"sent {counts.points:,} points in {kilobytes:,.0f} kB{deleted}")
+    if counts.expired_points:
+        say(f"{counts.expired_points:,} points were older than the TTL of the centre")
+    if sender.pipe.left_out:
+        raise CommandRefused(f"not all series were sent: {sender.pipe.left_out}")
+    if sender.pipe.losses:
+        losses = counted(len(sender.pipe.losses), "period")
+        raise CommandRefused(f"the sides may differ in {losses}: SHOW PIPE LOSSES at the edge lists them")
+
+
+def _verify(edge: Side, centre: Side, options: PipeOptions) -> None:
+    with ProgressBar() as bar:
+        bar.begin("comparing", None)
+        verdict = Verification(
+            edge,
+            centre,
+            options.name,
+            with_surplus=options.carries_deletes,
+            show=lambda note: bar.update(0, None, note),
+        ).run()
+    for sentence in verdict.differences[:_DIFFERENCES_SHOWN]:
+        say(sentence)
+    if verdict.differences:
+        shown = f", of which {_DIFFERENCES_SHOWN} are shown" if len(verdict.differences) > _DIFFERENCES_SHOWN else ""
+        raise CommandRefused(f"the sides are not equal: {counted(len(verdict.differences), 'difference')}{shown}")
+    say(f"the centre has all {verdict.points:,} points of the edge" + (", and no others" * options.carries_deletes))
+
+
+def _centre_nodes(texts: list[str]) -> list[Address]:
+    if any("@" in text for text in texts):
+        raise CommandRefused("--to has a login: set IOTDB_TO_USER and IOTDB_TO_PASSWORD instead")
+    try:
+        return parse_addresses(texts)
+    except ValueError as error:
+        raise CommandRefused(f"--to: {error}") from error
+
+
+def _interval(text: str) -> int:
+    interval_ms = duration_of(text) if re.fullmatch(r"([0-9]{1,9}(ms|s|m|h|d))+", text) else 0
+    if not INTERVAL_RANGE_MS[0] <= interval_ms <= INTERVAL_RANGE_MS[1]:
+        raise CommandRefused(f"--every {text}: choose a duration from 100ms to 31d, such as 10s")
+    return interval_ms
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

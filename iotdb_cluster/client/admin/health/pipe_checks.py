@@ -1,0 +1,49 @@
+"""Problems of pipes, at their edge and at their centre. A sender that is silent or waits is a problem of its job."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, duration_text
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.sql.names import quoted
+from iotdb_cluster.types.report import PipeReport
+from iotdb_cluster.types.wording import counted
+
+LAG_MAX_S = 600
+"""A pipe lags if it is behind by so much more than two of its intervals."""
+
+
+def lagging(survey: Survey) -> Iterator[Finding]:
+    for pipe in survey.newest.pipes:
+        if pipe.lag_s > LAG_MAX_S + 2 * pipe.interval_s:
+            held = " Expired points wait for it, until a disk gets low." if pipe.holds_expiry else ""
+            yield _about(
+                pipe,
+                f"has not caught up for {duration_text(pipe.lag_s)}.{held} Check its sender and its link, and SHOW "
+                f"PIPES DETAILS. If it is gone for good, run DROP PIPE {quoted(pipe.name)}",
+            )
+
+
+def failing(survey: Survey) -> Iterator[Finding]:
+    for pipe in survey.newest.pipes:
+        if pipe.leaves_out:
+            yield _about(
+                pipe,
+                f"leaves out series: {pipe.left_out or 'SHOW PIPES names them'}. Delete such a series at the centre, "
+                "and the pipe sends it again with its history.",
+            )
+
+
+def points_lost(survey: Survey) -> Iterator[Finding]:
+    for pipe in survey.newest.pipes:
+        if pipe.losses:
+            example = f": {pipe.first_loss}" if pipe.first_loss else ""
+            yield _about(
+                pipe,
+                f"could not make its sides equal in {counted(pipe.losses, 'period')}{example}. At the edge, SHOW PIPE "
+                f"LOSSES lists them, and ALTER PIPE {quoted(pipe.name)} CLEAR LOSSES ends this warning.",
+            )
+
+
+def _about(pipe: PipeReport, predicate: str) -> Finding:
+    direction = "incoming" if pipe.is_incoming else "outgoing"
+    return Finding(f"pipe {direction} {pipe.name}", f"The {direction} pipe {pipe.name} {predicate}")

@@ -1,0 +1,159 @@
+"""The bodies of PIPE entries. A sender builds some of them, and the node that it calls adds the user and the time."""
+
+from collections.abc import Callable
+from enum import IntEnum
+from typing import NamedTuple
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.metagroup.continuous_query import Loss, encode_spans, read_losses, read_spans
+from iotdb_cluster.metagroup.pipe import IncomingPipe, PipeOptions, Sweep
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.entries import EntryKind, Payload
+
+NO_RECORD = -1
+
+
+class PipeOpened(NamedTuple):
+    """A sender asks for the lease of a pipe. The pipe is created if it is missing, but only with `may_create`."""
+
+    options: PipeOptions
+    holder: bytes
+    may_create: bool
+    user: str = ""
+    at_ms: int = 0
+
+    def encode(self) -> bytes:
+        sent = self.options.encode() + blob(self.holder) + bytes((self.may_create,))
+        return b"\1" + sent + text(self.user) + i64(self.at_ms)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "PipeOpened":
+        return cls(PipeOptions.read(reader), reader.blob(), reader.boolean(), reader.text(), reader.i64())
+
+
+class Turn(NamedTuple):
+    """Names the next step of a pipe's sender. A step with another turn is late, or that of a former sender."""
+
+    name: str
+    holder: bytes
+    round: int
+
+    def encode(self) -> bytes:
+        return text(self.name) + blob(self.holder) + i64(self.round)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Turn":
+        return cls(reader.text(), reader.blob(), reader.i64())
+
+
+class PipeAdvanced(NamedTuple):
+    """The sender has finished some taken times. The step also renews its lease, unless it `releases` it."""
+
+    turn: Turn
+    sent: tuple[Span, ...] = ()
+    """Of the pipe's `changes`."""
+    checked: tuple[Span, ...] = ()
+    """Of its `checks`."""
+    without_surplus: tuple[Span, ...] = ()
+    """At these times, the centre has no point that the edge lacks."""
+    losses: tuple[Loss, ...] = ()
+    left_out: str = ""
+    sweep: Sweep = Sweep()
+    takes: bool = False
+    """The data groups have reported all changes from before `at_ms`, and the sender takes them."""
+    releases: bool = False
+    at_ms: int = 0
+
+    def encode(self) -> bytes:
+        spans = encode_spans(self.sent) + encode_spans(self.checked) + encode_spans(self.without_surplus)
+        notes = each(self.losses, Loss.encode) + text(self.left_out) + self.sweep.encode()
+        return b"\2" + self.turn.encode() + spans + notes + bytes((self.takes, self.releases)) + i64(self.at_ms)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "PipeAdvanced":
+        turn, sent, checked, without_surplus = Turn.read(reader), *(read_spans(reader) for _ in range(3))
+        losses, left_out, sweep = read_losses(reader), reader.text(), Sweep.read(reader)
+        takes, releases = reader.boolean(), reader.boolean()
+        return cls(turn, sent, checked, without_surplus, losses, left_out, sweep, takes, releases, reader.i64())
+
+
+class Linking(IntEnum):
+    """What the sender has learnt about the centre. The numbers are stored."""
+
+    CONFIRMS = 0
+    """It has all that was sent."""
+    DOUBTS = 1
+    """It may lack what was sent since its last checkpoint, or have got an outdated write."""
+    RESENDS = 2
+    """It is new, or has gone back in time."""
+    ADOPTS = 3
+    """It has points from another edge, or from a later state of this one."""
+
+
+class PipeLinked(NamedTuple):
+    """The target with this id has stored the checkpoint with this number."""
+
+    turn: Turn
+    linking: Linking
+    target_id: bytes
+    checkpoint: int
+
+    def encode(self) -> bytes:
+        return b"\3" + self.turn.encode() + bytes((self.linking,)) + blob(self.target_id) + i64(self.checkpoint)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "PipeLinked":
+        return cls(Turn.read(reader), reader.ordinal(Linking, reader.u8()), reader.blob(), reader.i64())
+
+
+class PipeAccepted(NamedTuple):
+    """At the centre: a checkpoint. It has no effect unless the target still has the record that the sender expects."""
+
+    pipe: IncomingPipe
+    expected_source: bytes = b""
+    expected_checkpoint: int = NO_RECORD
+
+    def encode(self) -> bytes:
+        return b"\4" + self.pipe.encode() + blob(self.expected_source) + i64(self.expected_checkpoint)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "PipeAccepted":
+        return cls(IncomingPipe.read(reader), reader.blob(), reader.i64())
+
+
+class PipeDropped(NamedTuple):
+    name: str
+
+    def encode(self) -> bytes:
+        return b"\5" + text(self.name)
+
+
+class PipeLossesCleared(NamedTuple):
+    name: str
+
+    def encode(self) -> bytes:
+        return b"\6" + text(self.name)
+
+
+PipeStep = PipeOpened | PipeAdvanced | PipeLinked | PipeAccepted | PipeDropped | PipeLossesCleared
+
+_READERS: dict[int, Callable[[PayloadReader], PipeStep]] = {
+    1: PipeOpened.read,
+    2: PipeAdvanced.read,
+    3: PipeLinked.read,
+    4: PipeAccepted.read,
+    5: lambda reader: PipeDropped(reader.text()),
+    6: lambda reader: PipeLossesCleared(reader.text()),
+}
+
+
+def read_pipe_step(reader: PayloadReader) -> PipeStep:
+    number = reader.u8()
+    if number not in _READERS:
+        raise MalformedInput(f"{number} is not a step of a pipe")
+    return _READERS[number](reader)
+
+
+def pipe_payload(step: PipeStep) -> Payload:
+    return Payload(EntryKind.PIPE, step.encode())

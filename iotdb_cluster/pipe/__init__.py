@@ -1,0 +1,1 @@
+"""The sender of a pipe: a client of two clusters that copies a database (docs/internals/pipes.md)."""

@@ -1,0 +1,73 @@
+"""The order in which a sender works on its times, and what it has finished but not yet told the edge."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
+
+from iotdb_cluster.metagroup.continuous_query import Loss
+from iotdb_cluster.metagroup.pipe import Pipe
+from iotdb_cluster.pipe.copier import Outcome
+from iotdb_cluster.types.backlog import Span, subtracted
+
+
+class Work(Enum):
+    CHANGES = auto()
+    DELETE = auto()
+    CHECK = auto()
+    SWEEP = auto()
+    """A check that the sender makes by itself, and that the pipe does not wait for."""
+
+
+class Task(NamedTuple):
+    work: Work
+    span: Span
+    is_fresh: bool = False
+
+
+@dataclass(slots=True)
+class Finished:
+    """The content of the sender's next step."""
+
+    sent: list[Span] = field(default_factory=list)
+    checked: list[Span] = field(default_factory=list)
+    without_surplus: list[Span] = field(default_factory=list)
+    losses: list[Loss] = field(default_factory=list)
+
+    def __len__(self) -> int:
+        return len(self.sent) + len(self.checked) + len(self.without_surplus) + len(self.losses)
+
+    def add(self, work: Work, outcome: Outcome) -> None:
+        if outcome.has_no_surplus:
+            self.without_surplus.append(outcome.done)
+        if work is not Work.SWEEP:
+            (self.checked if work is Work.CHECK else self.sent).append(outcome.done)
+            # A sweep would list a loss again after the user has cleared it.
+            self.losses += outcome.losses
+
+
+def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[Span], near: int) -> Task | None:
+    """The `fresh` times come first, so that the centre is current while a backlog drains. Then the oldest follow.
+
+    Times that are `near` each other are handled together, because each piece costs two round trips.
+    """
+    if writes := _together(subtracted(fresh, finished.sent), near):
+        return Task(Work.CHANGES, writes[-1], is_fresh=True)
+    changes = subtracted(pipe.changes.taken, finished.sent)
+    if deletes := [span for span in changes if span.deleted]:
+        return Task(Work.DELETE, deletes[0])
+    if writes := _together(changes, near):
+        return Task(Work.CHANGES, writes[0])
+    if checks := _together(subtracted(pipe.checks.taken, finished.checked), near):
+        return Task(Work.CHECK, checks[0])
+    return None
+
+
+def _together(spans: Iterable[Span], near: int) -> list[Span]:
+    found: list[Span] = []
+    for span in sorted(span for span in spans if not span.deleted):
+        if found and span.first - found[-1].last <= near:
+            found[-1] = found[-1]._replace(last=max(found[-1].last, span.last))
+        else:
+            found.append(span)
+    return found

@@ -1,0 +1,188 @@
+"""Finds out where the points of two databases differ, while sending as little as possible over the link.
+
+The tallies of whole devices come first, because they are few and nearly always equal. For a device that differs, those
+of its series follow. Times in which a series still differs are halved, until so few points are left that they can be
+sent, or read from the centre.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from enum import Enum
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.columns.checksums import Hashes, bits_of_values
+from iotdb_cluster.columns.values import TIME, Times
+from iotdb_cluster.pipe.pieces import Piece
+from iotdb_cluster.pipe.side import Side, TallyTable, times_of
+from iotdb_cluster.types.pipes import Tally
+
+READ_MAX_POINTS = 1_000
+"""Series that differ are read from the centre once they have at most so many points on both sides together."""
+
+SeriesKey = tuple[str, str]
+IsCompared = Callable[[str, str], bool]
+"""Tells by device and measurement whether a series matters."""
+
+
+class Kind(Enum):
+    MISSING = "missing"
+    """Only the edge has points at these times."""
+    SURPLUS = "surplus"
+    """Only the centre has points at these times."""
+    UNEQUAL = "unequal"
+    """Both have points. In an exact comparison, these have the same times, and other values."""
+
+
+class Difference(NamedTuple):
+    """It concerns a series, or a `WHOLE_DEVICE`. There are points at the times `first` and `last`."""
+
+    kind: Kind
+    device: str
+    name: str
+    first: int
+    last: int
+    points: int
+
+    @classmethod
+    def of(cls, kind: Kind, tally: Tally) -> "Difference":
+        return cls(kind, tally.device, tally.name, tally.first, tally.last, tally.points)
+
+
+class Comparison:
+    """Compares one piece. `with_surplus` also looks for points that only the centre has.
+
+    With `unequal_points`, the comparison is not exact: it ends at series or devices with at most so many points at the
+    edge, because sending them costs less than a closer look.
+    """
+
+    def __init__(
+        self, edge: Side, centre: Side, is_compared: IsCompared, *, with_surplus: bool, unequal_points: int = 0
+    ) -> None:
+        self._edge = edge
+        self._centre = centre
+        self._is_compared = is_compared
+        self._with_surplus = with_surplus
+        self._unequal_points = unequal_points
+        self.may_have_surplus = False
+        """True once the centre has shown points of a device whose tallies differ."""
+
+    def differences(self, piece: Piece) -> Iterator[list[Difference]]:
+        """The differences in batches. Those of a batch concern only whole devices, or only series."""
+        first, last = self._compared_times(piece)
+        at_centre = self._centre.tallies(first, last, piece.devices)
+        missing, surplus, mixed = _sorted_out(piece.tallies, at_centre, piece.tallies.keys() | at_centre.keys())
+        self.may_have_surplus |= bool(surplus or mixed)
+        is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
+        found = [Difference.of(Kind.MISSING, tally) for tally in missing]
+        found += [Difference.of(Kind.UNEQUAL, mine) for mine, _ in mixed if is_small]
+        if found:
+            yield found
+        doubtful = [mine.device for mine, _ in mixed if not is_small]
+        doubtful += [tally.device for tally in surplus if self._with_surplus]
+        if doubtful:
+            yield from self._narrowed(sorted(doubtful), self._is_compared, first, last)
+
+    def _compared_times(self, piece: Piece) -> tuple[int, int]:
+        """The centre may have years that have expired at the edge. It should not count them for nothing."""
+        begin, end = times_of(list(piece.tallies.values())) if piece.tallies else (piece.last + 1, piece.last)
+        if not self._with_surplus:
+            return begin, end
+        deleted = self._edge.deleted
+        return (max(piece.first, min(begin, deleted.earliest + 1)) if deleted.rules else piece.first), piece.last
+
+    def _narrowed(
+        self, devices: Sequence[str], is_compared: IsCompared, first: int, last: int
+    ) -> Iterator[list[Difference]]:
+        at_centre = self._centre.tallies(first, last, devices, by_series=True)
+        at_edge = self._edge.tallies(first, last, devices, by_series=True)
+        keys = [key for key in at_edge.keys() | at_centre.keys() if is_compared(*key)]
+        missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
+        found = [Difference.of(Kind.MISSING, tally) for tally in missing]
+        found += [Difference.of(Kind.SURPLUS, tally) for tally in surplus]
+        if not mixed:
+            yield self._wanted(found)
+            return
+        begin, end = times_of([tally for pair in mixed for tally in pair])
+        unequal = {mine.key for mine, _ in mixed}
+        if self._unequal_points and (begin == end or sum(mine.points for mine, _ in mixed) <= self._unequal_points):
+            yield self._wanted(found + [Difference.of(Kind.UNEQUAL, mine) for mine, _ in mixed])
+        elif begin == end or sum(tally.points for pair in mixed for tally in pair) <= READ_MAX_POINTS:
+            yield self._wanted(found + self._by_points(unequal, begin, end))
+        else:
+            yield self._wanted(found)
+            devices, middle = sorted({device for device, _ in unequal}), (begin + end) // 2
+            for low, high in ((begin, middle), (middle + 1, end)):
+                yield from self._narrowed(devices, lambda *key: key in unequal, low, high)
+
+    def _wanted(self, found: Iterable[Difference]) -> list[Difference]:
+        """A surplus counts only after the edge's expiry, as the edge has told it after reading its points."""
+        wanted = []
+        for each in found:
+            if each.kind is not Kind.SURPLUS:
+                wanted.append(each)
+            elif self._with_surplus and each.last > (expired := self._edge.deleted.of(each.device)):
+                wanted.append(each._replace(first=max(each.first, expired + 1)))
+        return wanted
+
+    def _by_points(self, keys: set[SeriesKey], first: int, last: int) -> list[Difference]:
+        at_centre, at_edge = (_points_of(side, keys, first, last) for side in (self._centre, self._edge))
+        self._edge.confirm()
+        none = _Points(np.empty(0, TIME), np.empty(0, np.uint64))
+        return [
+            each for key in sorted(keys) for each in _runs_of(key, at_edge.get(key, none), at_centre.get(key, none))
+        ]
+
+
+def _sorted_out(
+    at_edge: TallyTable, at_centre: TallyTable, keys: Iterable[SeriesKey]
+) -> tuple[list[Tally], list[Tally], list[tuple[Tally, Tally]]]:
+    """The tallies that only the edge has, those that only the centre has, and the pairs that differ."""
+    missing, surplus, mixed = [], [], []
+    for key in sorted(keys):
+        if key not in at_centre:
+            missing.append(at_edge[key])
+        elif key not in at_edge:
+            surplus.append(at_centre[key])
+        elif at_edge[key] != at_centre[key]:
+            mixed.append((at_edge[key], at_centre[key]))
+    return missing, surplus, mixed
+
+
+class _Points(NamedTuple):
+    times: Times
+    bits: Hashes
+
+
+def _points_of(side: Side, keys: set[SeriesKey], first: int, last: int) -> dict[SeriesKey, _Points]:
+    parts: dict[SeriesKey, list[_Points]] = {}
+    names = sorted({name for _, name in keys})
+    for rows in side.rows(sorted({device for device, _ in keys}), first, last, names):
+        for place, device in enumerate(rows.devices):
+            low, high = rows.bounds(place)
+            for (name, data_type), column in rows.columns.items():
+                if (device, name) in keys:
+                    own = np.arange(low, high) if column.valid is None else low + np.flatnonzero(column.valid[low:high])
+                    points = _Points(rows.times[own], bits_of_values(column.values[own], data_type))
+                    parts.setdefault((device, name), []).append(points)
+    return {key: _Points(*map(np.concatenate, zip(*own, strict=True))) for key, own in parts.items()}
+
+
+def _runs_of(key: SeriesKey, mine: _Points, theirs: _Points) -> Iterator[Difference]:
+    """The runs of neighbouring times at which a series differs in the same way."""
+    times = np.union1d(mine.times, theirs.times)
+    shared, own, other = np.intersect1d(mine.times, theirs.times, assume_unique=True, return_indices=True)
+    masks = {
+        Kind.MISSING: ~np.isin(times, theirs.times),
+        Kind.SURPLUS: ~np.isin(times, mine.times),
+        Kind.UNEQUAL: np.isin(times, shared[mine.bits[own] != theirs.bits[other]]),
+    }
+    for kind, mask in masks.items():
+        for low, high in _true_ranges(mask):
+            yield Difference(kind, *key, int(times[low]), int(times[high - 1]), high - low)
+
+
+def _true_ranges(mask: NDArray[np.bool_]) -> list[list[int]]:
+    borders: list[list[int]] = np.flatnonzero(np.diff(mask, prepend=False, append=False)).reshape(-1, 2).tolist()
+    return borders

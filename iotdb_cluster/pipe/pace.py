@@ -1,0 +1,57 @@
+"""Fits the requests of a pipe to its link, whose speed is not known and may change."""
+
+import time
+from collections.abc import Callable
+from math import inf
+from typing import NamedTuple
+
+REQUEST_S = 2.0
+"""A request should occupy the link for so long. Then little is lost when the link fails."""
+FIRST_POINTS, LEAST_POINTS, MOST_POINTS = 20_000, 200, 500_000
+REQUESTS_OF_PIECE = 4
+_BYTES_PER_KBIT = 125
+
+
+class Timer(NamedTuple):
+    now_s: Callable[[], float] = time.monotonic
+    sleep: Callable[[float], None] = time.sleep
+
+
+class Pace:
+    """`max_kbit` limits the mean rate of both directions together."""
+
+    def __init__(self, timer: Timer, max_kbit: float | None = None) -> None:
+        self.timer = timer
+        self._bytes_per_s = inf if max_kbit is None else max_kbit * _BYTES_PER_KBIT
+        self._round_trip_s = inf
+        self.request_points = int(max(LEAST_POINTS, min(FIRST_POINTS, self._bytes_per_s * REQUEST_S)))
+        self.link_bytes = 0
+
+    @property
+    def piece_points(self) -> int:
+        """A piece is compared and finished as a whole, so new changes wait for it."""
+        return REQUESTS_OF_PIECE * self.request_points
+
+    def after_call(self, size_bytes: int, begun_s: float) -> None:
+        """Count the bytes of a call and its answer, and wait until the rate allows the next one."""
+        took_s = self.timer.now_s() - begun_s
+        self._round_trip_s = min(self._round_trip_s, took_s)
+        self.link_bytes += size_bytes
+        if (early_s := size_bytes / self._bytes_per_s - took_s) > 0:
+            self.timer.sleep(early_s)
+
+    def after_write(self, points: int, begun_s: float) -> None:
+        """Adjust the size of requests. A small write says nothing about larger ones, unless it was slow."""
+        took_s = max(1e-3, self.timer.now_s() - begun_s)
+        fitting = points * (REQUEST_S + 2 * self._round_trip_s) / took_s
+        if fitting < points:
+            self._resize(max(fitting, self.request_points / 4))
+        elif fitting > self.request_points:
+            self._resize(min(fitting, max(4 * points, self.request_points)))
+
+    def after_failure(self) -> None:
+        """A link may fail so often that only small requests get through."""
+        self._resize(self.request_points / 4)
+
+    def _resize(self, points: float) -> None:
+        self.request_points = int(min(MOST_POINTS, max(LEAST_POINTS, points)))

@@ -1,0 +1,142 @@
+"""Compares both sides of a pipe, and changes nothing (`iotdb-cluster pipe --verify`)."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC
+
+from iotdb_cluster.controllers.retention.query_reports import time_text
+from iotdb_cluster.pipe.comparison import Comparison, Difference, Kind
+from iotdb_cluster.pipe.pieces import Pieces
+from iotdb_cluster.pipe.schemas import device_differences, series_text, unfit_text
+from iotdb_cluster.pipe.side import Side, check_precisions
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined
+from iotdb_cluster.types.pipes import TALLY_MAX_POINTS, PipeSchema
+from iotdb_cluster.types.wording import counted
+
+WAIT_MAX_S = 120.0
+"""How long to wait for a running sender, which may be about to deliver what seems to be missing."""
+_ASK_S = 0.5
+_TIMES_NAMED = 3
+
+_WORDS = {
+    Kind.MISSING: "missing at the centre",
+    Kind.SURPLUS: "only at the centre",
+    Kind.UNEQUAL: "with another value at the centre",
+}
+
+
+@dataclass(slots=True)
+class _Finding:
+    """All differences of one kind in one device."""
+
+    points: int = 0
+    spans: tuple[Span, ...] = ()
+
+
+@dataclass(slots=True)
+class Verdict:
+    points: int = 0
+    """How many the edge has."""
+    differences: list[str] = field(default_factory=list)
+    """A sentence for each series whose schema differs, and for each device whose points do."""
+
+
+class Verification:
+    """`with_surplus`: points and series that only the centre has count, too. `show` gets a note on the progress."""
+
+    def __init__(self, edge: Side, centre: Side, name: str, *, with_surplus: bool, show: Callable[[str], None]) -> None:
+        self._edge = edge
+        self._centre = centre
+        self._name = name
+        self._with_surplus = with_surplus
+        self._show = show
+        self._names: dict[str, frozenset[str]] = {}
+        self._points = 0
+
+    def run(self) -> Verdict:
+        for side in (self._edge, self._centre):
+            side.view(self._name)
+        check_precisions(self._edge, self._centre)
+        of_schema, of_points = self._compare_schemas(), self._compare([ALL_TIMES], None)
+        points = self._points
+        if (of_schema or of_points) and self._wait_for_sender():
+            of_schema = sorted(set(of_schema) & set(self._compare_schemas()))
+            spans = joined(span for finding in of_points.values() for span in finding.spans)
+            of_points = self._compare(spans, sorted({device for device, _ in of_points}))
+        return Verdict(points, [*of_schema, *(self._sentence(*key, of_points[key]) for key in of_points)])
+
+    def _compare_schemas(self) -> list[str]:
+        edge = self._edge.schema(PipeSchema())
+        centre = self._centre.schema(edge)
+        differences, database = device_differences(edge, centre), self._edge.database.path
+        self._names = {device: frozenset(name for name, _ in each.carried) for device, each in differences.items()}
+        found = []
+        for device, each in differences.items():
+            found += [f"{series_text(database, device, one.name)} is missing at the centre" for one in each.missing]
+            found += [unfit_text(database, device, *pair) for pair in each.unfit]
+            for one in each.relabelled:
+                found.append(f"{series_text(database, device, one.name)} has other tags, attributes or another alias")
+        for path, keys in set(edge.tag_keys) - set(centre.tag_keys):
+            found.append(f"{current_path_text(database + path)} lacks the tag keys {', '.join(keys)} at the centre")
+        if self._with_surplus:
+            for device, each in device_differences(centre, edge).items():
+                found += [f"{series_text(database, device, one.name)} is only at the centre" for one in each.missing]
+        return sorted(found)
+
+    def _compare(self, spans: Sequence[Span], devices: Sequence[str] | None) -> dict[tuple[str, Kind], _Finding]:
+        findings: dict[tuple[str, Kind], _Finding] = {}
+        for batch in self._differences(spans, devices):
+            by_key: dict[tuple[str, Kind], list[Difference]] = {}
+            for each in batch:
+                by_key.setdefault((each.device, each.kind), []).append(each)
+            for key, own in by_key.items():
+                finding = findings.setdefault(key, _Finding())
+                finding.points += sum(each.points for each in own)
+                finding.spans = joined([*finding.spans, *(Span(each.first, each.last) for each in own)])
+        # Points have expired at the centre meanwhile, or were too old for it.
+        self._centre.confirm()
+        for (device, _), finding in findings.items():
+            expired = self._centre.refused.of(device)
+            left = [span for span in finding.spans if span.last > expired]
+            finding.spans = tuple(span._replace(first=max(span.first, expired + 1)) for span in left)
+        return {key: findings[key] for key in sorted(findings, key=str) if findings[key].spans}
+
+    def _differences(self, spans: Sequence[Span], devices: Sequence[str] | None) -> Iterator[list[Difference]]:
+        pieces, names = Pieces(self._edge), self._names
+        comparison = Comparison(
+            self._edge,
+            self._centre,
+            lambda device, name: name in names.get(device, ()),
+            with_surplus=self._with_surplus,
+        )
+        for first, last, _ in spans:
+            while first <= last:
+                piece = pieces.first_of(Span(first, last), TALLY_MAX_POINTS // 2, devices)
+                yield from comparison.differences(piece)
+                self._points, first = self._points + piece.points, piece.last + 1
+                self._show(f"{self._points:,} points, up to {self._time_text(piece.last) or 'the end'}")
+
+    def _wait_for_sender(self) -> bool:
+        """True once a running sender has delivered all that the edge has now."""
+        timer, view = self._edge.pace.timer, self._edge.view(self._name)
+        since_ms, ends_at_s = view.now_ms, timer.now_s() + WAIT_MAX_S
+        while view.outgoing is not None and view.outgoing.has_sender(view.now_ms) and timer.now_s() < ends_at_s:
+            if view.outgoing.delivered_ms >= since_ms:
+                return True
+            self._show("waiting for the running sender")
+            timer.sleep(_ASK_S)
+            view = self._edge.view(self._name)
+        return False
+
+    def _sentence(self, device: str, kind: Kind, finding: _Finding) -> str:
+        spans = finding.spans
+        if len(spans) > _TIMES_NAMED:
+            spans = (*spans[: _TIMES_NAMED - 1], Span(spans[_TIMES_NAMED - 1].first, spans[-1].last))
+        texts = [[self._time_text(time) or str(time) for time in span[:2]] for span in spans]
+        times = ", ".join(f"at {first}" if first == last else f"from {first} to {last}" for first, last in texts)
+        path = current_path_text(self._edge.database.path + device)
+        return f"{path}: {counted(finding.points, 'point')} {_WORDS[kind]}, {times}"
+
+    def _time_text(self, time: int) -> str | None:
+        return time_text(time, UTC, self._edge.precision)

@@ -1,0 +1,188 @@
+"""What a sender changes at the centre: its checkpoint, and the series and points of its target."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import DeviceRows, block_of
+from iotdb_cluster.errors import ChangeRunning, OutOfTtl, PathNotFound, ValueRefused
+from iotdb_cluster.metagroup.pipe import PipeView
+from iotdb_cluster.metagroup.pipe_steps import PipeAccepted
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.requests.audit import audited
+from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP
+from iotdb_cluster.requests.pipes.call import PipeCall
+from iotdb_cluster.requests.pipes.contents import Columns, columns_of, schema_of
+from iotdb_cluster.requests.pipes.edge import check_holder
+from iotdb_cluster.requests.regions import RegionPlan, to_regions
+from iotdb_cluster.requests.series_copies import create_copies
+from iotdb_cluster.requests.writes import Writes
+from iotdb_cluster.sql.statements import DeleteData
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.jobs import safe_text
+from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
+from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan, DeletePlan, start_recording_plan
+from iotdb_cluster.types.schema import ALIAS, Measurement
+
+ORIGINS_MAX = 16
+
+
+async def create_target(call: PipeCall, writes: Writes, path: str) -> None:
+    """Create a database, if the user may do so by a statement or by an insert."""
+    settings = call.node.context.settings
+    is_automatic = settings.enable_auto_create_schema and len(paths.nodes_of(path)) == 2
+    call.permissions.require(INSERT_TIMESERIES if is_automatic else SET_STORAGE_GROUP, [path])
+    with audited("CreatePipeTarget", path, call.session.user, call.session.login.address):
+        await writes.databases.create(path, call.deadline)
+
+
+async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
+    pipe, session = step.pipe, call.session
+    check_pipe_name(pipe.name)
+    if len(pipe.origins) > ORIGINS_MAX:
+        raise PipeRefused(f"the points of {pipe.name} would pass more than {ORIGINS_MAX} pipes: shorten the chain")
+    for each in (pipe.holder, pipe.source.id, *pipe.origins):
+        check_holder(each)
+    state = await call.state_with(pipe.target)
+    call.permissions.require(INSERT_TIMESERIES, [pipe.target.path])
+    pipe = pipe._replace(
+        source=pipe.source._replace(path=safe_text(pipe.source.path)),
+        left_out=safe_text(pipe.left_out),
+        user=session.user,
+        address=session.login.address,
+        at_ms=call.now_ms,
+    )
+    step = step._replace(pipe=pipe)
+    if step.expected_source == pipe.source.id:
+        state = await call.enter(state, step)
+    else:
+        with audited("AcceptPipe", f"{pipe.name} to {pipe.target.path}", session.user, session.login.address):
+            state = await call.enter(state, step)
+    return call.view(state, pipe.target.path, pipe.name)
+
+
+async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: PipeSchema) -> None:
+    """Create the series that are missing, give the others these properties, and add the tag keys.
+
+    What cannot be done is left as it is, such as a series below another one. The sender sees that in the schema.
+    """
+    await _state_of_holder(call, sender)
+    target = sender.target.path
+    call.permissions.require(CREATE_TIMESERIES, [target])
+    for device in (*wanted.devices, *(path for path, _ in wanted.tag_keys)):
+        _check_inside(target, device)
+    if wanted.tag_keys:
+        for path, keys in wanted.tag_keys:
+            paths.check_device(".".join((target + path, *map(paths.node_of, keys))))
+        await writes.databases.claim_tag_keys([(target + path, keys) for path, keys in wanted.tag_keys], call.deadline)
+    changes = _schema_changes(target, await schema_of(call, sender.target), wanted)
+    await _to_devices(call, target, [(paths.split_series(plan.path)[0], encode_plan(plan)) for plan in changes.altered])
+    if changes.created:
+        await create_copies(call.node, target, changes.created, call.deadline)
+
+
+async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: DeviceRows) -> int:
+    """Returns how many points were refused as expired. Raises any other refusal."""
+    await _state_of_holder(call, sender)
+    _check_columns(rows, await columns_of(call, sender.target))
+    rows = replace(rows, devices=tuple([sender.target.path + device for device in rows.devices])).with_values()
+    if not len(rows):
+        return 0
+    blocks = RowBlocks(len(rows), [PlacedBlock(block_of(rows), np.arange(len(rows)))], [])
+    refused = await writes.insert_rows(blocks, call.deadline)
+    for error in refused.values():
+        if error.code != OutOfTtl.code:
+            raise error
+    return rows.where(np.isin(np.arange(len(rows)), list(refused))).points if refused else 0
+
+
+async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
+    state, target = await _state_of_holder(call, sender), sender.target.path
+    series = [paths.series_path(target + each.device, each.name) for each in removals]
+    for path, removal in zip(series, removals, strict=True):
+        _check_inside(target, removal.device)
+        paths.check_measurement(removal.name)
+        paths.check_series(path)
+    with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(dict.fromkeys(series))):
+        call.permissions.check(DeleteData((target,)))
+        plans = [
+            (target + each.device, encode_plan(DeletePlan(each.last, path, each.first)))
+            for path, each in zip(series, removals, strict=True)
+        ]
+        if state.is_watched(target):
+            starts = encode_plan(start_recording_plan(target))
+            await _to_devices(call, target, [(device, starts) for device in dict(plans)])
+        await _to_devices(call, target, plans)
+
+
+async def _state_of_holder(call: PipeCall, sender: Sender) -> MetaState:
+    """A former sender, or a former connection of this one, must not put back an outdated value."""
+    state = await call.state_with(sender.target)
+    call.permissions.require(INSERT_TIMESERIES, [sender.target.path])
+    pipe = state.pipes.writer_of(sender.target.path)
+    if pipe is None or pipe.holder != sender.holder:
+        raise ChangeRunning(f"the pipe to {sender.target.path} was dropped at the centre, or has another sender")
+    return state
+
+
+def _check_inside(target: str, device: str) -> None:
+    if device and not device.startswith("."):
+        raise ValueRefused(f"{device[:80]!r} is no path within {target}")
+    paths.check_device(target + device)
+
+
+def _check_columns(rows: DeviceRows, known: Columns) -> None:
+    """An insert would create a missing series without its properties, and would round values for another type."""
+    starts = rows.ends - rows.counts
+    numbers: dict[frozenset[tuple[str, int]], int] = {}
+    kind_of = np.array([numbers.setdefault(known.get(device, frozenset()), len(numbers)) for device in rows.devices])
+    for key, column in rows.columns.items():
+        lacks = np.array([key not in kind for kind in numbers])[kind_of]
+        if column.valid is not None:
+            lacks &= np.logical_or.reduceat(column.valid, starts)
+        if lacks.any():
+            raise ChangeRunning(f"a series {key[0]} of the type {key[1].name} was deleted at the centre meanwhile")
+
+
+class _SchemaChanges(NamedTuple):
+    created: list[CreateSeriesPlan]
+    altered: list[ChangePropertiesPlan]
+
+
+def _schema_changes(target: str, present: PipeSchema, wanted: PipeSchema) -> _SchemaChanges:
+    missing: dict[tuple[Measurement, ...], list[str]] = {}
+    altered: list[ChangePropertiesPlan] = []
+    for device, measurements in sorted(wanted.devices.items()):
+        own = {each.name: each for each in present.devices.get(device, ())}
+        if new := tuple([each for each in measurements if each.name not in own]):
+            missing.setdefault(new, []).append(target + device)
+        altered += _altered(target + device, own, [each for each in measurements if each.name in own])
+    for measurements in missing:
+        for each in measurements:
+            paths.check_measurement(each.name)
+    return _SchemaChanges([CreateSeriesPlan(target, tuple(own), new) for new, own in missing.items()], altered)
+
+
+def _altered(device: str, own: dict[str, Measurement], wanted: Sequence[Measurement]) -> Iterator[ChangePropertiesPlan]:
+    """An alias that still means another series is left out. The sender's next call sets it, if it is free by then."""
+    aliases = {paths.node_of(value): name for name in own for key, value in own[name].props if key == ALIAS}
+    for new in wanted:
+        old, props = own[new.name], new.props
+        if (alias := dict(props).get(ALIAS)) is not None:
+            node = paths.node_of(alias)
+            if (node in own and node != new.name) or aliases.setdefault(node, new.name) != new.name:
+                props = tuple(pair for pair in props if pair[0] != ALIAS)
+        if old.data_type == new.data_type and old.props != props:
+            yield ChangePropertiesPlan(paths.series_path(device, new.name), old.props, props)
+
+
+async def _to_devices(call: PipeCall, target: str, plans: Iterable[tuple[str, bytes]]) -> None:
+    """Bring each plan to the data group of its device. One for a series that is gone has no effect."""
+    node = call.node
+    generation = node.cluster.ready_state().generation_of(target)
+    region_plans = [RegionPlan(target, generation, plan, device) for device, plan in plans]
+    await to_regions(node.cluster, node.group_client, region_plans, call.deadline, PathNotFound)

@@ -1,0 +1,128 @@
+"""Describes what a database has, so that a sender can compare two of them: its schema, and tallies of its points."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cache
+from operator import attrgetter
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.columns.checksums import tallies_of
+from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
+from iotdb_cluster.metagroup.continuous_queries import latest_expiry
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.query.scan.device_kinds import schema_version
+from iotdb_cluster.query.scan.devices import PAGE_CELLS, scan_devices
+from iotdb_cluster.requests.pipes.call import PipeCall
+from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan, RowChoice
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.pipes import (
+    TALLY_MAX_POINTS,
+    Database,
+    ExpiredTimes,
+    PipeSchema,
+    Tallies,
+    Tally,
+    TallyRequest,
+)
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import Measurement
+
+_CACHED_DEVICES = 200_000
+_TALLIES_MAX = 100_000
+
+Columns = Mapping[str, frozenset[ColumnKey]]
+"""The names and types of the series of each device, by its relative path."""
+
+
+class _Known(NamedTuple):
+    version: int
+    columns: Columns
+
+
+class _ColumnsCache(BoundedCache[Database, _Known]):
+    def __init__(self) -> None:
+        super().__init__(_CACHED_DEVICES)
+
+
+async def schema_of(call: PipeCall, database: Database) -> PipeSchema:
+    state, begin = await call.state_with(database), len(database.path)
+
+    def by_device(rows: Iterable[Listed]) -> dict[str, tuple[Measurement, ...]]:
+        # Similar devices share their runs. `runs` keeps the ids valid.
+        runs: dict[int, tuple[Measurement, ...]] = {}
+        runs_of: dict[str, list[int]] = {}
+        for row in rows:
+            runs[id(row.run)] = row.run
+            runs_of.setdefault(row.path[begin:], []).append(id(row.run))
+        joined = cache(lambda own: tuple(sorted((each for run in own for each in runs[run]), key=attrgetter("name"))))
+        return {device: joined(tuple(own)) for device, own in runs_of.items()}
+
+    listing = Listing(database.path + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)
+    devices = await call.catalog.listings.listed(listing, by_device)
+    return PipeSchema(devices, tuple((path[begin:], keys) for path, keys in state.tag_keys.below(database.path)))
+
+
+async def columns_of(call: PipeCall, database: Database) -> Columns:
+    """The series of a database. They are listed again only after a change."""
+    known_columns = call.node.caches.of(_ColumnsCache)
+    version = await schema_version(call.catalog.finder, database.path + BELOW, None)
+    known = known_columns.get(database)
+    if known is None or known.version != version:
+        devices = (await schema_of(call, database)).devices
+        kinds = {id(own): own for own in devices.values()}
+        keys = {key: frozenset((each.name, each.data_type) for each in own) for key, own in kinds.items()}
+        known = _Known(version, {device: keys[id(own)] for device, own in devices.items()})
+        known_columns.put(database, known, len(devices))
+    return known.columns
+
+
+async def tallies(call: PipeCall, request: TallyRequest) -> Tallies:
+    database = request.database
+    await call.state_with(database)
+    known = await columns_of(call, database)
+    devices = sorted(known if request.devices is None else known.keys() & set(request.devices))
+    found, is_complete = await _count(call, request, [database.path + device for device in devices])
+    # Expiry goes on during the scan, and so may a DROP.
+    state = await call.state_with(database)
+    by_ttl = expiry_in(database.path, expiry_of(state, call.node.agreed_time_ns()))
+    deleted, refused = (_relative(database, times) for times in (_deleted_in(state, database.path, by_ttl), by_ttl))
+    return Tallies(found, is_complete, deleted, refused)
+
+
+async def _count(call: PipeCall, request: TallyRequest, waiting: Sequence[str]) -> tuple[tuple[Tally, ...], bool]:
+    found: dict[tuple[str, str], Tally] = {}
+    points, resume, begin = 0, None, len(request.database.path)
+    max_points = min(max(1, request.max_points), TALLY_MAX_POINTS)
+    while waiting and request.first <= request.last:
+        if (points > max_points or len(found) > _TALLIES_MAX) and request.first < request.last:
+            return tuple(found.values()), False
+        offered = waiting[:SCAN_MAX_DEVICES]
+        scan = DeviceScan(offered, None, request.first, request.last, RowChoice.WITH_VALUES, resume)
+        positions, page = await scan_devices(call.catalog.finder, scan, None, min(PAGE_CELLS, 2 * max_points))
+        read = [offered[at] for at in positions[: len(page.counts)]]
+        filled = np.flatnonzero(page.counts)
+        devices = tuple([read[at][begin:] for at in filled.tolist()])
+        rows = DeviceRows(devices, np.cumsum(page.counts[filled], dtype=ENDS), page.times, page.columns)
+        for tally in tallies_of(rows, by_series=request.by_series):
+            found[tally.key] = found[tally.key].with_more(tally) if tally.key in found else tally
+            points += tally.points
+        done, resume = set(read), page.resume
+        unfinished = [] if resume is None else read[-1:]
+        waiting = [*unfinished, *(device for device in offered if device not in done), *waiting[len(offered) :]]
+    return tuple(found.values()), True
+
+
+def _deleted_in(state: MetaState, database: str, by_ttl: Mapping[str, int]) -> dict[str, int]:
+    """A guarded database deletes only what the meta log has recorded. Any other one follows its time to live, too."""
+    recorded = expiry_in(database, dict(state.continuous_queries.expired))
+    return recorded if state.continuous_queries.guard_of(database) else latest_expiry(recorded, by_ttl)
+
+
+def _relative(database: Database, times: Mapping[str, int]) -> ExpiredTimes:
+    if all(time == LEAST_TIME for time in times.values()):
+        return ExpiredTimes()
+    return ExpiredTimes({rule[len(database.path) :]: time for rule, time in times.items()})

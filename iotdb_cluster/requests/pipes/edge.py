@@ -1,0 +1,114 @@
+"""The steps of a sender at the edge: it opens its pipe, and takes and finishes changed times."""
+
+from dataclasses import replace
+from functools import partial
+
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.metagroup.continuous_query_steps import PointsChanged
+from iotdb_cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.metagroup.pipe import PipeOptions, PipeView
+from iotdb_cluster.metagroup.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.pending import gather
+from iotdb_cluster.query.context import CONSISTENCY_STRONG
+from iotdb_cluster.query.fragments.service import Fragments
+from iotdb_cluster.query.remote.calls import ChangesRequest
+from iotdb_cluster.requests.audit import audited
+from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
+from iotdb_cluster.requests.permissions import READ_TIMESERIES
+from iotdb_cluster.requests.pipes.call import USE_PIPE, PipeCall, database_in
+from iotdb_cluster.requests.regions import RegionPlan
+from iotdb_cluster.types.backlog import Backlog
+from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
+from iotdb_cluster.types.jobs import safe_text
+from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.pipes import check_pipe_name
+from iotdb_cluster.types.plans import TakeChangesPlan
+
+_SPANS_MAX = 4_096
+_HOLDER_MAX_BYTES = 16
+
+
+async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
+    node, options = call.node, _checked(step.options)
+    check_holder(step.holder)
+    state = await _permitted_state(call, options.database)
+    step = step._replace(options=options, user=call.session.user, at_ms=call.now_ms)
+    if state.pipes.find(options.name) is None:
+        with audited("CreatePipe", options, call.session.user, call.session.login.address):
+            state = await call.enter(state, step)
+    else:
+        state = await call.enter(state, step)
+    await GuardedExpiries(node.context, node.cluster, node.group_client).guard(options.database, call.deadline)
+    return call.view(state, options.database, options.name)
+
+
+async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeView:
+    state = await call.fresh_state()
+    call.permissions.require(USE_PIPE, [ROOT])
+    database = state.pipes.named(step.turn.name).options.database
+    call.permissions.require(READ_TIMESERIES, [database])
+    if isinstance(step, PipeLinked):
+        check_holder(step.target_id)
+    else:
+        step = _bounded(step)._replace(at_ms=call.now_ms)
+        if step.takes:
+            await call.node.group_client.retry_while_moving(partial(_collect, call, database), call.deadline)
+    return call.view(await call.enter(state, step), database, step.turn.name)
+
+
+def check_holder(holder: bytes) -> None:
+    if not 0 < len(holder) <= _HOLDER_MAX_BYTES:
+        raise ValueRefused(f"an id in a pipe has 1 to {_HOLDER_MAX_BYTES} bytes, not {len(holder)}")
+
+
+async def _permitted_state(call: PipeCall, path: str) -> MetaState:
+    state = await call.fresh_state()
+    call.permissions.require(USE_PIPE, [ROOT])
+    return await call.state_with(database_in(state, path))
+
+
+def _checked(options: PipeOptions) -> PipeOptions:
+    check_pipe_name(options.name)
+    return options._replace(centre=safe_text(options.centre), target=safe_text(options.target))
+
+
+def _bounded(step: PipeAdvanced) -> PipeAdvanced:
+    count = sum(map(len, (step.sent, step.checked, step.without_surplus, step.losses)))
+    if count > _SPANS_MAX:
+        raise ValueRefused(f"a step of a pipe has {count} ranges of times, but the limit is {_SPANS_MAX}")
+    losses = tuple(loss._replace(query=step.turn.name, detail=safe_text(loss.detail)) for loss in step.losses)
+    return step._replace(losses=losses, left_out=safe_text(step.left_out))
+
+
+async def _collect(call: PipeCall, database: str) -> None:
+    """Report the changes of all data groups now, as their leaders do when a continuous query needs them.
+
+    Afterwards, the meta log has every change that was acknowledged before this call.
+    """
+    state, regions = call.node.cluster.ready_state(), call.node.cluster.ready_table().regions_of(database)
+    await gather([_collect_in(call, state, database, group, slots) for group, slots in regions])
+
+
+async def _collect_in(call: PipeCall, state: MetaState, database: str, group: GroupId, slots: tuple[Slot, ...]) -> None:
+    """Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved."""
+    client, deadline = call.node.group_client, call.deadline
+    request = ChangesRequest(group, CONSISTENCY_STRONG, 0, database, slots, state.slot_map.slot_count)
+    for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
+        backlog = await _changes_of(call, request)
+        if backlog is None or (backlog.round and not backlog.taken and not backlog.waiting):
+            return
+        if backlog.taken:
+            await client.one(META_GROUP, continuous_query_plan(PointsChanged(database, backlog.taken)), deadline)
+        take = encode_plan(TakeChangesPlan(database, backlog.round))
+        own_slots = slots if state.slot_map.is_spread(database) else ()
+        plan = RegionPlan(database, state.generation_of(database), take, slots=own_slots)
+        await client.one(group, plan.encode(), deadline)
+
+
+async def _changes_of(call: PipeCall, request: ChangesRequest) -> Backlog | None:
+    node, context = call.node, call.catalog.finder.context
+    if node.groups.reading(request.group) is None:
+        return (await node.ask_remote_member(node.calls.changed_times, request, context))[1]
+    return await Fragments(node).changed_times(replace(request, timeout_ms=context.left_ms))

@@ -1,0 +1,87 @@
+"""The calls of the client port for the sender of a pipe (extension, since format 6)."""
+
+from iotdb_cluster.errors import MalformedInput, PathNotFound, RequestError
+from iotdb_cluster.metagroup.pipe_steps import PipeAccepted, PipeAdvanced, PipeLinked, PipeOpened, read_pipe_step
+from iotdb_cluster.payloads import pipes as codec
+from iotdb_cluster.payloads.packed_rows import unpack_rows
+from iotdb_cluster.payloads.reader import i64, read_all
+from iotdb_cluster.requests.clients import Clients
+from iotdb_cluster.requests.permissions import READ_TIMESERIES
+from iotdb_cluster.requests.pipes import centre, contents, edge
+from iotdb_cluster.requests.pipes.call import PipeCall
+from iotdb_cluster.requests.sessions import Session
+from iotdb_cluster.services.convert import status, status_of
+from iotdb_cluster.types.paths import check_database
+from iotdb_cluster.types.pipes import PipeRefused, Sender
+from iotdb_cluster.wire import structs
+
+
+class PipeService:
+    """Each call may be repeated."""
+
+    def __init__(self, clients: Clients) -> None:
+        self._node = clients.node
+        self._writes = clients.writes
+
+    async def view(self, session_id: int, path: str, name: str, creates: bool, session: Session) -> structs.PipeAnswer:
+        call = PipeCall(self._node, session)
+        state = await call.fresh_state()
+        check_database(path)
+        call.permissions.require(READ_TIMESERIES, [path])
+        if path not in state.databases:
+            above, below = state.database_of(path), state.databases_below(path)
+            if above or below:
+                raise PipeRefused(f"a pipe copies one whole database, but {path} overlaps with {above or below[0]}")
+            if not creates:
+                raise PathNotFound(f"there is no database {path}")
+            await centre.create_target(call, self._writes, path)
+            state = await call.fresh_state()
+        return _answer(call.view(state, path, name).encode())
+
+    async def step(self, session_id: int, body: bytes, session: Session) -> structs.PipeAnswer:
+        call = PipeCall(self._node, session)
+        match step := read_all(read_pipe_step, "step of a pipe", body):
+            case PipeOpened():
+                view = await edge.open_pipe(call, step)
+            case PipeAdvanced() | PipeLinked():
+                view = await edge.advance_pipe(call, step)
+            case PipeAccepted():
+                view = await centre.accept_pipe(call, step)
+            case _:
+                raise MalformedInput("this step of a pipe belongs to a statement")
+        return _answer(view.encode())
+
+    async def schema(self, session_id: int, database: bytes, known: bytes, session: Session) -> structs.PipeAnswer:
+        call = PipeCall(self._node, session)
+        schema = await contents.schema_of(call, read_all(codec.read_database, "database", database))
+        return _answer(b"" if codec.schema_digest(schema) == known else codec.encode_schema(schema))
+
+    async def tallies(self, session_id: int, request: bytes, session: Session) -> structs.PipeAnswer:
+        asked = read_all(codec.read_tally_request, "request for tallies", request)
+        return _answer(codec.encode_tallies(await contents.tallies(PipeCall(self._node, session), asked)))
+
+    async def series(self, session_id: int, sender: bytes, schema: bytes, session: Session) -> structs.PipeAnswer:
+        wanted = read_all(codec.read_schema, "schema", schema)
+        await centre.write_schema(PipeCall(self._node, session), self._writes, _sender(sender), wanted)
+        return _answer(b"")
+
+    async def rows(self, session_id: int, sender: bytes, rows: bytes, session: Session) -> structs.PipeAnswer:
+        call = PipeCall(self._node, session)
+        return _answer(i64(await centre.write_rows(call, self._writes, _sender(sender), unpack_rows(rows))))
+
+    async def removals(self, session_id: int, sender: bytes, removals: bytes, session: Session) -> structs.PipeAnswer:
+        wanted = read_all(codec.read_removals, "removals", removals)
+        await centre.remove_points(PipeCall(self._node, session), _sender(sender), wanted)
+        return _answer(b"")
+
+
+def pipe_refusal(error: RequestError) -> structs.PipeAnswer:
+    return structs.PipeAnswer(status=status_of(error), isFinal=isinstance(error, PipeRefused))
+
+
+def _answer(body: bytes) -> structs.PipeAnswer:
+    return structs.PipeAnswer(status=status(), body=body)
+
+
+def _sender(data: bytes) -> Sender:
+    return read_all(codec.read_sender, "sender", data)

@@ -1,0 +1,17 @@
+"""Parses ALTER PIPE and DROP PIPE. A pipe is created by its sender."""
+
+from iotdb_cluster.sql.parser.reader import Reader
+from iotdb_cluster.sql.statements import ClearPipeLosses, DropPipe
+
+
+def drop(reader: Reader) -> DropPipe:
+    """Parse `[IF EXISTS] name`."""
+    if_exists = reader.accept("IF", "EXISTS")
+    return DropPipe(reader.text_or_name(), if_exists)
+
+
+def alter(reader: Reader) -> ClearPipeLosses:
+    """Parse `name CLEAR LOSSES`."""
+    name = reader.text_or_name()
+    reader.expect("CLEAR", "LOSSES")
+    return ClearPipeLosses(name)
