@@ -49,7 +49,7 @@ TIME = PgType(1083, "time", "time without time zone", 1183, 8, "D", pa.time64("u
 TIMESTAMP = PgType(1114, "timestamp", "timestamp without time zone", 1115, 8, "D", pa.timestamp("us"))
 TIMESTAMPTZ = PgType(1184, "timestamptz", "timestamp with time zone", 1185, 8, "D", pa.timestamp("us", "UTC"))
 INTERVAL = PgType(1186, "interval", "interval", 1187, 16, "T", pa.month_day_nano_interval())
-NUMERIC = PgType(1700, "numeric", "numeric", 1231, VARIABLE_SIZE, "N", pa.float64())
+NUMERIC = PgType(1700, "numeric", "numeric", 1231, VARIABLE_SIZE, "N", pa.decimal128(38, 9))
 OID = PgType(26, "oid", "oid", 1028, 4, "N", pa.int64())
 
 _OF_RESULTS = (BOOL, BYTEA, INT8, INT2, INT4, TEXT, FLOAT4, FLOAT8, DATE, TIME, TIMESTAMP, TIMESTAMPTZ, INTERVAL)

@@ -146,7 +146,7 @@ class Engine:
     def describe(self, query: Query, declared: Sequence[pa.DataType | None] = ()) -> Description:
         """The types of the parameters and the columns of the result. No data is read."""
         with closing(self._new_statement()) as statement, self._call(statement):
-            types = parameter_types(query.tree, query.parameter_count, declared, partial(self._column_type, query))
+            types = self._parameter_types(statement, query, declared)
             tree = self._with_sources(statement, query, stand_ins(query.tree, types), pushdown=False)
             _, schema = statement.bind(tree)
             return Description(types, _EXPLAIN_SCHEMA if query.is_explain else schema)
@@ -156,6 +156,9 @@ class Engine:
         with ExitStack() as resources:
             statement = resources.enter_context(closing(self._new_statement()))
             with self._call(statement):
+                if any(each.is_untyped for each in parameters):
+                    types = self._parameter_types(statement, query, [each.known_type for each in parameters])
+                    parameters = [Parameter(each.value, kind) for each, kind in zip(parameters, types, strict=False)]
                 tree = self._with_sources(statement, query, parameters, pushdown=self.pushdown)
                 relation, schema = statement.bind(tree)
                 if query.is_explain:
@@ -211,12 +214,20 @@ class Engine:
         rows = None if self.extension is None else self.extension.table(schema, node.name)
         return self.find_table(schema, node.name) if rows is None else rows
 
-    def _column_type(self, query: Query, name: str) -> pa.DataType | None:
-        for node in named_tables(query.tree):
-            for field in self._resolve(node).schema:
-                if field.name.lower() == name.lower():
-                    return field.type
-        return None
+    def _parameter_types(
+        self, statement: Statement, query: Query, declared: Sequence[pa.DataType | None]
+    ) -> tuple[pa.DataType, ...]:
+        types_in = partial(statement.types_in, schemas=self._columns_of)
+        return parameter_types(query.tree, query.parameter_count, declared, types_in)
+
+    def _columns_of(self, node: exp.Table) -> pa.Schema | None:
+        """None for an unknown table. The extension may still remove it from the query."""
+        try:
+            return self._resolve(node).schema
+        except PgError as error:
+            if error.state is not SqlState.UNDEFINED_TABLE:
+                raise
+            return None
 
     @contextmanager
     def _call(self, statement: Statement | None = None) -> Iterator[None]:

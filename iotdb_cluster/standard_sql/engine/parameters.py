@@ -1,5 +1,6 @@
 """The parameters of a prepared statement: their types before they have values, and their values as constants."""
 
+import re
 from collections.abc import Callable, Sequence
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -8,47 +9,28 @@ from typing import NamedTuple
 import pyarrow as pa
 from sqlglot import exp
 
-from iotdb_cluster.standard_sql.engine.templates import call, cast, function_name, without_parentheses
+from iotdb_cluster.standard_sql.engine.meanings import type_names
+from iotdb_cluster.standard_sql.engine.meanings.expression_types import PARAMETER, Types
+from iotdb_cluster.standard_sql.engine.meanings.places import COMPARISONS
+from iotdb_cluster.standard_sql.engine.meanings.translation import with_postgres_meanings
+from iotdb_cluster.standard_sql.engine.templates import call, cast, function_name, put
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
-
-_TYPE_NAMES = {
-    pa.bool_(): "BOOLEAN",
-    pa.int16(): "SMALLINT",
-    pa.int32(): "INT",
-    pa.int64(): "BIGINT",
-    pa.float32(): "FLOAT",
-    pa.float64(): "DOUBLE",
-    pa.string(): "TEXT",
-    pa.binary(): "BLOB",
-    pa.date32(): "DATE",
-    pa.time64("us"): "TIME",
-    pa.timestamp("us"): "TIMESTAMP",
-    TIMESTAMPTZ: "TIMESTAMPTZ",
-    pa.month_day_nano_interval(): "INTERVAL",
-}
-
-_CAST_TYPES = {exp.DataType.build(name, dialect="duckdb").this: kind for kind, name in _TYPE_NAMES.items()}
 
 _VALUE_TYPES = {
     bool: pa.bool_(),
     int: pa.int64(),
     float: pa.float64(),
-    Decimal: pa.float64(),
+    Decimal: type_names.arrow_type_of(type_names.NUMERIC),
+    bytes: pa.binary(),
     date: pa.date32(),
     time: pa.time64("us"),
     timedelta: pa.month_day_nano_interval(),
     pa.MonthDayNano: pa.month_day_nano_interval(),
 }
 
-_ARGUMENT_TYPES = {
-    "date_bin": (pa.month_day_nano_interval(), TIMESTAMPTZ, TIMESTAMPTZ),
-    "time_bucket": (pa.month_day_nano_interval(), TIMESTAMPTZ),
-    "date_trunc": (pa.string(), TIMESTAMPTZ),
-}
-
-ColumnTypes = Callable[[str], pa.DataType | None]
-"""Gives the type of a column of the statement's tables by its name."""
+_SHORT_DECIMAL = re.compile(r"-?(\d{1,30}|(?=.{3,16}\Z)\d+\.\d+)")
+"""DuckDB converts these to a double without a second rounding."""
 
 
 class Parameter(NamedTuple):
@@ -56,6 +38,17 @@ class Parameter(NamedTuple):
 
     value: object
     type: pa.DataType | None = None
+
+    @property
+    def known_type(self) -> pa.DataType | None:
+        """The declared type, or else that of the Python value."""
+        if self.type is None and isinstance(self.value, datetime):
+            return TIMESTAMPTZ if self.value.tzinfo else pa.timestamp("us")
+        return _VALUE_TYPES.get(type(self.value)) if self.type is None else self.type
+
+    @property
+    def is_untyped(self) -> bool:
+        return self.type is None and isinstance(self.value, str | None)
 
 
 def with_values(tree: exp.Expr, parameters: Sequence[Parameter]) -> exp.Expr:
@@ -65,11 +58,16 @@ def with_values(tree: exp.Expr, parameters: Sequence[Parameter]) -> exp.Expr:
         number = int(node.name)
         if number > len(parameters):
             raise PgError(SqlState.UNDEFINED_PARAMETER, f"there is no parameter ${number}")
-        node.replace(_constant(*parameters[number - 1]))
+        parameter, parent = parameters[number - 1], node.parent
+        assert parent is not None and node.arg_key is not None
+        constant = _constant(parameter, is_compared=isinstance(parent, (*COMPARISONS, exp.Between, exp.In)))
+        if parameter.is_untyped:
+            constant.meta[PARAMETER] = number
+        put(parent, node.arg_key, node.index, constant)
     return tree
 
 
-def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType]) -> list[Parameter]:
+def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType | None]) -> list[Parameter]:
     """Values with which a statement can be described. Null suits all but the arguments that must be constants."""
     values = [Parameter(None, kind) for kind in types]
     for node in tree.find_all(exp.Parameter, exp.Placeholder):
@@ -79,88 +77,28 @@ def stand_ins(tree: exp.Expr, types: Sequence[pa.DataType]) -> list[Parameter]:
         elif function in ("to_char", "to_date", "to_timestamp") and node.index == 1:
             values[int(node.name) - 1] = Parameter("YYYY")
         elif function in ("percentile_cont", "percentile_disc"):
-            values[int(node.name) - 1] = Parameter(0.5)
+            values[int(node.name) - 1] = Parameter(0.5, pa.float64())
     return values
 
 
 def parameter_types(
-    tree: exp.Expr, count: int, declared: Sequence[pa.DataType | None], column_types: ColumnTypes
+    tree: exp.Expr, count: int, declared: Sequence[pa.DataType | None], types_in: Callable[[exp.Expr], Types]
 ) -> tuple[pa.DataType, ...]:
-    """The declared types, and for other parameters the type that their place in the query suggests, or text."""
-    types = [*declared, *[None] * (count - len(declared))]
-    # A comparison tells more than arithmetic: in `time - $1`, the parameter may be an interval or a time.
-    places = sorted(tree.find_all(exp.Parameter, exp.Placeholder), key=lambda node: isinstance(node.parent, exp.Sub))
-    for node in places:
-        at = int(node.name) - 1
-        if types[at] is None:
-            types[at] = _expected_type(node, column_types)
-    return tuple(pa.string() if kind is None else kind for kind in types)
+    """The declared types. Another parameter has the type of its first place in the query, or else it is text."""
+    known = [*declared, *[None] * (count - len(declared))]
+    found = {}
+    if None in known:
+        values = stand_ins(tree, known)
+        tree = with_values(tree, values)
+        types = types_in(tree)
+        with_postgres_meanings(tree, types)
+        found = {number: type_names.arrow_type_of(name) for number, name in types.of_parameters.items()}
+        known = [each.type if kind is None else kind for kind, each in zip(known, values, strict=True)]
+    return tuple(found.get(number, pa.string()) if kind is None else kind for number, kind in enumerate(known, 1))
 
 
-def _expected_type(node: exp.Expr, column_types: ColumnTypes) -> pa.DataType | None:
-    parent = node.parent
-    if isinstance(parent, exp.Paren | exp.Neg):
-        return _expected_type(parent, column_types)
-    if isinstance(parent, exp.Cast):
-        return _type_of_cast(parent.to)
-    if isinstance(parent, exp.Limit | exp.Offset | exp.Fetch):
-        return pa.int64()
-    if isinstance(parent, exp.Where | exp.Having | exp.Connector | exp.Not):
-        return pa.bool_()
-    if isinstance(parent, exp.Any | exp.All):
-        element = _expected_type(parent, column_types)
-        return pa.list_(pa.string() if element is None else element)
-    if isinstance(parent, exp.PercentileCont | exp.PercentileDisc):
-        return pa.float64()
-    if isinstance(parent, exp.Round) and node.arg_key == "decimals":
-        return pa.int32()
-    if isinstance(parent, exp.Anonymous):
-        if function_name(parent) == "to_timestamp" and len(parent.expressions) == 1:
-            return pa.float64()
-        return dict(enumerate(_ARGUMENT_TYPES.get(function_name(parent), ()))).get(node.index or 0)
-    if not isinstance(parent, exp.Binary | exp.Between | exp.In | exp.Coalesce | exp.GenerateSeries):
-        return None
-
-    others = [_type_of(other, column_types) for other in parent.iter_expressions() if other is not node]
-    other = next((kind for kind in others if kind is not None), None)
-    if other is not None and pa.types.is_timestamp(other) and isinstance(parent, exp.Add | exp.Sub):
-        return pa.month_day_nano_interval()
-    if other == pa.month_day_nano_interval() and not isinstance(parent, exp.Predicate):
-        return pa.float64() if isinstance(parent, exp.Mul | exp.Div) else TIMESTAMPTZ
-    return other
-
-
-def _type_of(node: exp.Expr, column_types: ColumnTypes) -> pa.DataType | None:
-    """The likely type of an expression. A wrong guess makes a client's driver reject its argument."""
-    node = without_parentheses(node)
-    if isinstance(node, exp.Column):
-        return column_types(node.name)
-    if isinstance(node, exp.Cast):
-        return _type_of_cast(node.to)
-    if isinstance(node, exp.Literal):
-        return None if node.is_string else pa.int32() if node.is_int else pa.float64()
-    if isinstance(node, exp.Interval):
-        return pa.month_day_nano_interval()
-    if isinstance(node, exp.Count | exp.Length):
-        return pa.int64()
-    if isinstance(node, exp.Avg | exp.Extract) or function_name(node) == "date_part":
-        return pa.float64()
-    if function_name(node) in ("current_timestamp", "to_timestamp", *_ARGUMENT_TYPES):
-        return TIMESTAMPTZ
-    inner = (_type_of(child, column_types) for child in node.iter_expressions())
-    return next((kind for kind in inner if kind is not None), None)
-
-
-def _type_of_cast(target: exp.Expr) -> pa.DataType | None:
-    if target.this is exp.DType.ARRAY:
-        element = _type_of_cast(target.expressions[0])
-        return pa.list_(pa.string() if element is None else element)
-    if target.this is exp.DType.DECIMAL:
-        return pa.float64()
-    return _CAST_TYPES.get(target.this)
-
-
-def _constant(value: object, kind: pa.DataType | None) -> exp.Expr:
+def _constant(parameter: Parameter, *, is_compared: bool = False) -> exp.Expr:
+    value, kind = parameter.value, parameter.known_type
     if isinstance(value, bytes):
         return call("unhex", exp.Literal.string(value.hex()))
     if isinstance(value, str) and kind in (None, pa.string()):
@@ -168,14 +106,14 @@ def _constant(value: object, kind: pa.DataType | None) -> exp.Expr:
         return exp.Literal.string(value)
     if isinstance(value, list):
         element = kind.value_type if kind is not None and pa.types.is_list(kind) else None
-        constant: exp.Expr = exp.Array(expressions=[_constant(each, element) for each in value])
+        constant: exp.Expr = exp.Array(expressions=[_constant(Parameter(each, element)) for each in value])
     elif value is None:
         constant = exp.Null()
     else:
         constant = exp.Literal.string(_text_of(value))
-    if kind is None and isinstance(value, datetime):
-        kind = TIMESTAMPTZ if value.tzinfo else pa.timestamp("us")
-    kind = _VALUE_TYPES.get(type(value)) if kind is None else kind
+    if is_compared and kind is not None and pa.types.is_decimal(kind) and _SHORT_DECIMAL.fullmatch(constant.name):
+        # As a double, a large integer would also equal its neighbours.
+        return exp.paren(exp.Literal.number(constant.name), copy=False)
     return constant if kind is None else cast(constant, _type_name(kind))
 
 
@@ -188,9 +126,5 @@ def _text_of(value: object) -> str:
 
 
 def _type_name(kind: pa.DataType) -> str:
-    if pa.types.is_list(kind):
-        return _type_name(kind.value_type) + "[]"
-    if pa.types.is_timestamp(kind):
-        return "TIMESTAMPTZ" if kind.tz else "TIMESTAMP"
-    # A decimal of DuckDB has a fixed number of digits, which a description could not know.
-    return "DOUBLE" if pa.types.is_decimal(kind) else _TYPE_NAMES.get(kind, "TEXT")
+    """A decimal of DuckDB has a fixed number of digits, which a description could not know."""
+    return re.sub(r"DECIMAL\(.*\)", type_names.DOUBLE, type_names.name_of(kind))

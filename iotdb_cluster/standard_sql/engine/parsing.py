@@ -27,7 +27,9 @@ _WRITES = frozenset(
     | {"LOAD", "INSTALL", "ATTACH", "DETACH", "EXPORT", "PRAGMA"}
 )
 
-_UNPARSED_FUNCTIONS = frozenset({"date_bin", "date_part", "date_trunc", "to_char", "to_date", "to_timestamp", "to_hex"})
+_UNPARSED_FUNCTIONS = frozenset(
+    {"date_bin", "date_part", "date_trunc", "make_interval", "to_char", "to_date", "to_timestamp", "to_hex"}
+)
 """sqlglot would lose or change arguments of these functions."""
 
 _STRINGS = (TokenType.STRING, TokenType.BYTE_STRING, TokenType.HEREDOC_STRING, TokenType.UNICODE_STRING)

@@ -8,11 +8,14 @@ import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.standard_sql.engine.duck import arrow_type, with_postgres_types
+from iotdb_cluster.standard_sql.engine.meanings.expression_types import Types
+from iotdb_cluster.standard_sql.engine.meanings.scopes import Schemas
 from iotdb_cluster.standard_sql.engine.meanings.translation import with_postgres_meanings
 from iotdb_cluster.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.standard_sql.engine.relations import check_statement, point_to_source, rewrite_table_functions
 from iotdb_cluster.standard_sql.engine.scans import Scan
 from iotdb_cluster.standard_sql.engine.templates import to_sql
+from iotdb_cluster.standard_sql.errors import PgError
 
 
 class _Source:
@@ -43,7 +46,8 @@ class Statement:
     def __init__(self, cursor: duckdb.DuckDBPyConnection, reader: NodeReader) -> None:
         self._cursor = cursor
         self._reader = reader
-        self._names: list[str] = []
+        self._schemas: dict[str, pa.Schema] = {}
+        """The columns of each source, by its name."""
         self._sources: list[_Source] = []
 
     def read_scan(self, node: exp.Table, scan: Scan) -> None:
@@ -57,12 +61,12 @@ class Statement:
 
     def bind(self, tree: exp.Expr) -> tuple[duckdb.DuckDBPyRelation, pa.Schema]:
         """Translate a query whose tables have their sources, and find the columns of its result. Reads nothing."""
-        tree = with_postgres_meanings(tree)
+        tree = with_postgres_meanings(tree, self.types_in(tree, lambda node: self._schemas.get(node.name)))
         rewrite_table_functions(tree)
         if isinstance(tree, exp.Values):
             tree = exp.Select(expressions=[exp.Star()], from_=exp.From(this=tree))
         sql = to_sql(tree)
-        check_statement(self._cursor, sql, self._names)
+        check_statement(self._cursor, sql, self._schemas)
         relation = self._cursor.sql(sql)
         names = relation.columns
         relation = with_postgres_types(relation)
@@ -74,7 +78,9 @@ class Statement:
 
         Returns None if it fails. The whole query then decides whether that is an error.
         """
-        sql = to_sql(with_postgres_meanings(query.copy()))
+        query = query.copy()
+        types = self.types_in(query, lambda node: None if rows is None else rows.schema)
+        sql = to_sql(with_postgres_meanings(query, types))
         check_statement(self._cursor, sql, ["given"])
         if rows is not None:
             self._cursor.register("given", rows)
@@ -85,6 +91,18 @@ class Statement:
         finally:
             if rows is not None:
                 self._cursor.unregister("given")
+
+    def types_in(self, tree: exp.Expr, schemas: Schemas) -> Types:
+        return Types(tree, schemas, self._type_of)
+
+    def _type_of(self, expression: str) -> str | None:
+        """None if DuckDB refuses the expression. The whole query then fails with a better message."""
+        sql = f"SELECT {expression}"
+        try:
+            check_statement(self._cursor, sql, ())
+            return str(self._cursor.sql(sql).types[0])
+        except (PgError, duckdb.DataError, duckdb.ProgrammingError, duckdb.NotSupportedError):
+            return None
 
     def describe_scans(self) -> list[str]:
         return [source.scan.describe() for source in self._sources]
@@ -100,8 +118,8 @@ class Statement:
     def close(self) -> None:
         self._cursor.close()
 
-    def _register(self, node: exp.Table, source: object) -> None:
-        name = f"source {len(self._names) + 1}"
-        self._names.append(name)
+    def _register(self, node: exp.Table, source: _Source | pa.Table) -> None:
+        name = f"source {len(self._schemas) + 1}"
+        self._schemas[name] = source.schema
         self._cursor.register(name, source)
         point_to_source(node, name)

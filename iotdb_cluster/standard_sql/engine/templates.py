@@ -10,6 +10,11 @@ from sqlglot import exp
 UNPARSED = "unparsed__"
 """The parser puts this before the names of some functions, so that sqlglot leaves their arguments as they are."""
 
+_ARGUMENTS = "arguments__"
+
+_READ_FIRST = {"with_": 0, "from_": 1, "this": 2, "joins": 3, "expressions": 4}
+"""The parts of a query that define names come before those that use them."""
+
 _PLACEHOLDER = re.compile(r"_(\d+)")
 
 
@@ -21,6 +26,22 @@ def filled(template: str, *arguments: exp.Expr) -> exp.Expr:
         return exp.paren(arguments[int(placeholder[1])]) if placeholder else node
 
     return exp.paren(_parsed(template).transform(fill), copy=False)
+
+
+def evaluated_once(template: str, **arguments: exp.Expr) -> exp.Expr:
+    """An expression in DuckDB's dialect that may use its arguments many times, by their names.
+
+    Each argument is written only once. With copies, or with a macro, nested uses would grow exponentially.
+    """
+
+    def field(node: exp.Expr) -> exp.Expr:
+        is_argument = isinstance(node, exp.Column) and node.name in arguments
+        return call("struct_extract", exp.var(_ARGUMENTS), exp.Literal.string(node.name)) if is_argument else node
+
+    body = exp.Lambda(this=_parsed(template).transform(field), expressions=[exp.to_identifier(_ARGUMENTS)], colon=True)
+    fields = [exp.PropertyEQ(this=exp.to_identifier(name), expression=value) for name, value in arguments.items()]
+    results = call("list_transform", call("list_value", call("struct_pack", *fields)), body)
+    return call("list_extract", results, exp.Literal.number(1))
 
 
 def call(name: str, *arguments: exp.Expr) -> exp.Expr:
@@ -50,18 +71,35 @@ def without_parentheses(node: exp.Expr) -> exp.Expr:
     return node
 
 
+def put(parent: exp.Expr, key: str, index: int | None, child: exp.Expr) -> None:
+    """Replace a child. sqlglot's `set` goes through its whole list, which may have thousands of values after IN."""
+    if index is None:
+        parent.set(key, child)
+    else:
+        parent.args[key][index] = child
+        child.parent, child.arg_key, child.index = parent, key, index
+
+
 def rewritten(tree: exp.Expr, rule: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
     """Apply a rule to each node, children first, and return the new root. The tree is changed in place."""
     holder = exp.Paren(this=tree)
-    for node in reversed(list(tree.walk())):
+    for node in _children_first(tree):
         # A rule may make the node a child of its replacement, so its place is noted first.
         parent, key, index = node.parent, node.arg_key, node.index
         new = rule(node)
         if new is not node:
             assert parent is not None and key is not None
-            parent.set(key, new, index)
+            put(parent, key, index, new)
     root: exp.Expr = holder.this.pop()
     return root
+
+
+def _children_first(tree: exp.Expr) -> list[exp.Expr]:
+    nodes, pending = [], [tree]
+    while pending:
+        nodes.append(pending.pop())
+        pending += sorted(nodes[-1].iter_expressions(), key=lambda child: _READ_FIRST.get(child.arg_key or "", 5))
+    return nodes[::-1]
 
 
 def to_sql(node: exp.Expr) -> str:

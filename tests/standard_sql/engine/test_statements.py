@@ -63,17 +63,34 @@ def test_values_of_parameters(lab, condition, parameter):
     assert [(1.5,)] == lab.rows(f"SELECT v FROM probe WHERE {condition}", parameter)
 
 
+@pytest.mark.parametrize(
+    ("arguments", "start"),
+    [
+        ("'8 hours', timestamptz '2024-07-01 08:30+02', 'Europe/Berlin'", "2024-07-01 06:00"),
+        ("'24 hours', timestamptz '2024-07-01 00:30+02', 'Europe/Berlin'", "2024-06-30 22:00"),
+        ("'1 hour', timestamptz '2024-10-27 02:30+02', 'Europe/Berlin'", "2024-10-27 00:00"),
+        ("'1 hour', timestamptz '2024-10-27 02:30+01', 'Europe/Berlin'", "2024-10-27 01:00"),
+        ("'1 day', timestamptz '2024-07-01 05:00Z', \"offset\" => interval '6 hours'", "2024-06-30 06:00"),
+        ("'1 day', timestamptz '2024-07-01 05:00Z', 'Europe/Berlin', \"offset\" => '6 hours'", "2024-07-01 04:00"),
+        ("'8 hours', timestamptz '2024-07-01 13:00Z', 'Europe/Berlin', '2024-01-01 06:00+01'", "2024-07-01 12:00"),
+    ],
+)
+def test_time_bucket_follows_the_local_clock(lab, arguments, start):
+    assert [(at(start),)] == lab.rows(f"SELECT time_bucket({arguments})")
+
+
 def test_pushdown_uses_the_values_of_parameters(lab):
     ((plan,),) = lab.rows("EXPLAIN SELECT v FROM probe WHERE time >= $1", Parameter(at("1970-01-01 00:00:02")))
     assert "times: from 2000;" in plan
 
 
 def test_results_have_only_types_that_postgresql_knows(lab):
-    sql = "SELECT sign(-2.0), sum(1), sum(1::bigint), ARRAY[sign(1)], json_build_object('a', 1), 1 AS a, 2 AS a, NULL"
+    sql = "SELECT 2::tinyint AS small, sum(1), sum(1::bigint), ARRAY[1::tinyint], json_build_object('a', 1), "
+    sql += "1 AS a, 2 AS a, NULL"
     with lab.engine.execute(parse(sql)) as rows:
         (batch,) = rows
     assert batch.schema == rows.schema == lab.engine.describe(parse(sql)).schema
-    assert ["sign", "sum", "sum", "array", "json_build_object", "a", "a", "?column?"] == batch.schema.names
+    assert ["small", "sum", "sum", "array", "json_build_object", "a", "a", "?column?"] == batch.schema.names
     assert [pa.int16(), pa.int64(), pa.decimal128(38, 0), pa.list_(pa.int16()), pa.string()] == batch.schema.types[:5]
 
 
@@ -98,6 +115,19 @@ def test_results_have_only_types_that_postgresql_knows(lab):
         ),
         ("SELECT to_char(time, 'Month') FROM probe", SqlState.FEATURE_NOT_SUPPORTED, '"Month"'),
         ("SELECT v FROM probe ORDER BY v FETCH FIRST 1 ROW WITH TIES", SqlState.FEATURE_NOT_SUPPORTED, "rank()"),
+        ("SELECT time_bucket_gapfill('1 h', time) FROM probe", SqlState.UNDEFINED_FUNCTION, '"Filling gaps"'),
+        ("SELECT '05-03-24'::date", SqlState.INVALID_TEXT_REPRESENTATION, "2024-03-05"),
+        ("SELECT ('05-03-' || 24)::date", SqlState.INVALID_TEXT_REPRESENTATION, "unsupported"),
+        ("SELECT '2024-03-05 08:00 UTC+2'::timestamptz", SqlState.INVALID_TEXT_REPRESENTATION, "an offset"),
+        ("SELECT ('2024-03-05 08:00:00 ' || 'BST')::timestamptz", SqlState.INVALID_TEXT_REPRESENTATION, "unsupported"),
+        ("SELECT now() AT TIME ZONE ('B' || 'ST')", SqlState.FEATURE_NOT_SUPPORTED, "use a name"),
+        ("SELECT regexp_matches(note, '(b)') FROM probe", SqlState.FEATURE_NOT_SUPPORTED, "substring"),
+        ('SELECT "A" FROM (SELECT 1 AS a, 2 AS "A") t', SqlState.AMBIGUOUS_COLUMN, "only in case"),
+        (
+            "WITH RECURSIVE r(x) AS (SELECT 1.0 UNION ALL SELECT x / 2 FROM r WHERE x > 0.4) SELECT * FROM r",
+            SqlState.FEATURE_NOT_SUPPORTED,
+            "cast its start",
+        ),
         ("SELECT now() AT TIME ZONE '+02'", SqlState.FEATURE_NOT_SUPPORTED, "use a name"),
     ],
     ids=lambda value: value[:40],

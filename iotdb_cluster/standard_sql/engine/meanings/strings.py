@@ -10,6 +10,16 @@ from iotdb_cluster.standard_sql.engine.templates import (
     filled,
 )
 
+_WORD = r"\pL\p{Nd}_"
+_CLASSES = {
+    r"\w": _WORD,
+    "[:alpha:]": r"\pL",
+    "[:alnum:]": r"\pL\p{Nd}",
+    "[:upper:]": r"\p{Lu}",
+    "[:lower:]": r"\p{Ll}",
+}
+_ESCAPE_OR_SET = re.compile(r"\\.|\[\^?+\]?+(?:\[:\w++:\]|\\.|[^\]])*+\]?", re.DOTALL)
+
 
 def _like(node: exp.Like | exp.ILike) -> exp.Expr:
     """In PostgreSQL, a backslash escapes by default."""
@@ -24,11 +34,35 @@ def _similar_to(node: exp.SimilarTo) -> exp.Expr:
     raise unsupported("SIMILAR TO is not supported: use LIKE, or ~ with a regular expression")
 
 
+def _with_all_letters(pattern: exp.Expr) -> exp.Expr:
+    """In DuckDB, the classes of a regular expression have only the letters of ASCII."""
+    text = string_in(pattern)
+    if text is None:
+        return pattern
+
+    def widened(part: re.Match[str]) -> str:
+        if part[0].startswith("["):
+            return re.sub(r"\\.|\[:\w+:\]", lambda each: _CLASSES.get(each[0], each[0]), part[0])
+        return {r"\w": f"[{_WORD}]", r"\W": f"[^{_WORD}]"}.get(part[0], part[0])
+
+    return exp.Literal.string(_ESCAPE_OR_SET.sub(widened, text))
+
+
+def _regular_expression(node: exp.Expr) -> exp.Expr:
+    node.set("expression", _with_all_letters(node.expression))
+    return node
+
+
+def _all_matches(*arguments: exp.Expr) -> exp.Expr:
+    raise unsupported("regexp_matches is not supported: use ~ to test, or substring(s FROM 'pattern') to extract")
+
+
 def _substring(node: exp.Substring) -> exp.Expr:
     start = node.args.get("start")
     if start is None:
         return node
     if (pattern := string_in(start)) is not None and not node.args.get("length"):
+        start = _with_all_letters(start)
         group = exp.Literal.number(1 if re.search(r"(?<!\\)\((?!\?)", pattern) else 0)
         match = call("regexp_extract", node.this.copy(), start.copy(), group)
         return filled("CASE WHEN regexp_matches(_0, _1) THEN _2 END", node.this, start, match)
@@ -43,5 +77,16 @@ def _substring(node: exp.Substring) -> exp.Expr:
 
 
 RULES = Rules(
-    nodes={exp.Like: _like, exp.ILike: _like, exp.SimilarTo: _similar_to, exp.Substring: _substring},
+    nodes={
+        exp.Like: _like,
+        exp.ILike: _like,
+        exp.SimilarTo: _similar_to,
+        exp.Substring: _substring,
+        **dict.fromkeys((exp.RegexpLike, exp.RegexpILike, exp.RegexpReplace), _regular_expression),
+    },
+    functions={
+        ("regexp_matches", 2): _all_matches,
+        ("regexp_matches", 3): _all_matches,
+        ("regexp_split_to_array", 2): lambda text, by: call("regexp_split_to_array", text, _with_all_letters(by)),
+    },
 )

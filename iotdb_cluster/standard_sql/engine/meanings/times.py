@@ -5,24 +5,24 @@ from datetime import datetime
 
 from sqlglot import exp
 
-from iotdb_cluster.standard_sql.engine.meanings.rules import NUMBER, Rules, string_in, unsupported
+from iotdb_cluster.standard_sql.engine.meanings import type_names
+from iotdb_cluster.standard_sql.engine.meanings.constants import typed_constant
+from iotdb_cluster.standard_sql.engine.meanings.expression_types import Types, is_untyped
+from iotdb_cluster.standard_sql.engine.meanings.rules import NUMBER, Rules, named_arguments, string_in, unsupported
 from iotdb_cluster.standard_sql.engine.meanings.time_formats import strftime_format
+from iotdb_cluster.standard_sql.engine.meanings.time_literals import checked_zone
 from iotdb_cluster.standard_sql.engine.templates import (
     call,
     cast,
+    evaluated_once,
     filled,
     function_name,
+    put,
     rewritten,
     without_parentheses,
 )
 
 _MACROS = """
-    -- DuckDB subtracts times by the calendar, so that a day of 23 hours would count as 24.
-    CREATE MACRO pg_minus(a, b) AS CASE
-        WHEN typeof(a - b) = 'INTERVAL' AND 'TIMESTAMP WITH TIME ZONE' IN (typeof(a), typeof(b))
-        THEN cast_to_type(make_timestamp(epoch_us(a::TIMESTAMPTZ)) - make_timestamp(epoch_us(b::TIMESTAMPTZ)), a - b)
-        ELSE a - b END;
-
     -- When the clocks go back, an hour comes twice. DuckDB would take both for the second one.
     CREATE MACRO pg_clock_trunc(unit, t) AS CASE
         WHEN typeof(t) = 'TIMESTAMP WITH TIME ZONE'
@@ -43,8 +43,12 @@ _MACROS = """
         ) END;
 """
 
-_NO_TIMES = (exp.Literal, exp.Interval, exp.Mul, exp.Div, exp.Neg, exp.Sum, exp.Avg, exp.Count, exp.Abs, exp.Floor)
-"""An expression of one of these classes is certainly no timestamp."""
+_INTERVAL_PARTS = {
+    **{name: f"to_{name}" for name in ("years", "months", "weeks", "days", "hours")},
+    "mins": "to_minutes",
+    "secs": "to_seconds",
+}
+"""The arguments of `make_interval`, and DuckDB's function for each."""
 
 _SECONDS = {"second": "1e6", "millisecond": "1e3", "microsecond": "1"}
 """These fields include the fraction of the second. The numbers are their microseconds."""
@@ -73,22 +77,47 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
     return rewritten(tree, fixed)
 
 
-def _subtraction(node: exp.Sub) -> exp.Expr:
-    left, right = without_parentheses(node.this), without_parentheses(node.expression)
-    if isinstance(left, _NO_TIMES) or isinstance(right, _NO_TIMES):
+def _sum_or_difference(node: exp.Add | exp.Sub, types: Types) -> exp.Expr:
+    if isinstance(node.this, exp.Literal) or isinstance(node.expression, exp.Literal):
         return node
-    # The macro repeats its arguments. A long chain of subtractions would grow exponentially, and holds only numbers.
-    is_chain = isinstance(left, exp.Sub) and not isinstance(left.expression, _NO_TIMES)
-    if is_chain or (function_name(left) == "pg_minus" and function_name(left.expressions[0]) == "pg_minus"):
-        return node
-    return call("pg_minus", node.this, node.expression)
-
-
-def _division(node: exp.Div) -> exp.Expr:
-    """With integer division, DuckDB cannot divide an interval. Only a constant is known to be one."""
-    if isinstance(without_parentheses(node.this), exp.Interval):
-        return filled("to_microseconds(CAST(epoch_us(_0) / CAST(_1 AS DOUBLE) AS BIGINT))", node.this, node.expression)
+    left, right = node.this, node.expression
+    kinds = types.of(left), types.of(right)
+    if kinds == (type_names.INTERVAL, type_names.TIMESTAMPTZ) and isinstance(node, exp.Add):
+        left, right, kinds = right, left, kinds[::-1]
+    if kinds == (type_names.TIMESTAMPTZ, type_names.INTERVAL) and not _has_one_unit(right):
+        # PostgreSQL always applies the days before the hours. DuckDB does not when it goes back in time.
+        sign = "+" if isinstance(node, exp.Add) else "-"
+        template = f"t {sign} \"date_trunc\"('day', i) {sign} (i - \"date_trunc\"('day', i))"
+        return evaluated_once(template, t=left, i=right)
+    are_times = set(kinds) <= {type_names.DATE, *type_names.TIMESTAMPS}
+    if isinstance(node, exp.Sub) and are_times and type_names.TIMESTAMPTZ in kinds:
+        # DuckDB subtracts times by the calendar, so that a day of 23 hours would count as 24.
+        left, right = [call("make_timestamp", call("epoch_us", cast(each, "TIMESTAMPTZ"))) for each in (left, right)]
+        return exp.paren(exp.Sub(this=left, expression=right), copy=False)
     return node
+
+
+def _has_one_unit(interval: exp.Expr) -> bool:
+    constant = without_parentheses(interval)
+    is_constant = isinstance(constant, exp.Interval | exp.Cast) and constant.this.is_string
+    return is_constant and re.fullmatch(r"-?\d+ ?[A-Za-z]+", constant.this.name) is not None
+
+
+def _division(node: exp.Div, types: Types) -> exp.Expr:
+    """With integer division, DuckDB cannot divide an interval. A product keeps its days apart from its hours."""
+    if types.of(node.this) != type_names.INTERVAL:
+        return node
+    factor = filled("1 / CAST(_0 AS DOUBLE)", node.expression)
+    return exp.paren(exp.Mul(this=exp.paren(node.this, copy=False), expression=factor), copy=False)
+
+
+def _make_interval(node: exp.Anonymous, types: Types) -> exp.Expr:
+    total = cast(exp.Literal.string("0 s"), "INTERVAL")
+    for name, value in named_arguments(node, list(_INTERVAL_PARTS)).items():
+        kind = type_names.DOUBLE if name == "secs" else type_names.INTEGER
+        count = typed_constant(value, kind, types) if is_untyped(value) else value
+        total = exp.Add(this=total, expression=call(_INTERVAL_PARTS[name], count))
+    return exp.paren(total, copy=False)
 
 
 def _interval(node: exp.Interval) -> exp.Expr:
@@ -115,11 +144,11 @@ def _extract(node: exp.Extract) -> exp.Expr:
 
 
 def _date_trunc(unit: exp.Expr, time: exp.Expr) -> exp.Expr:
-    return call("pg_clock_trunc" if _is_shorter_than_day(unit) else "date_trunc", unit, _date_as_instant(time))
+    return call("pg_clock_trunc" if _is_shorter_than_day(unit) else "date_trunc", unit, time)
 
 
 def _date_trunc_in_zone(unit: exp.Expr, time: exp.Expr, zone: exp.Expr) -> exp.Expr:
-    _check_zone(zone)
+    zone = checked_zone(zone)
     local = call("timezone", zone.copy(), cast(time.copy(), "TIMESTAMPTZ"))
     start = call("date_trunc", unit, local.copy())
     if _is_shorter_than_day(unit):
@@ -143,16 +172,13 @@ def _date_bin(width: exp.Expr, time: exp.Expr, origin: exp.Expr) -> exp.Expr:
     return call("pg_date_bin", cast(width, "INTERVAL"), time, origin)
 
 
-def _series(node: exp.GenerateSeries) -> exp.Expr:
-    for end in ("start", "end"):
-        node.set(end, _date_as_instant(node.args[end]))
-    return node
-
-
-def _date_as_instant(node: exp.Expr) -> exp.Expr:
+def _dates_as_instants(node: exp.Expr, types: Types) -> exp.Expr:
     """Where a function needs a time, PostgreSQL takes a date's midnight in the zone, and DuckDB one without a zone."""
-    is_date = isinstance(value := without_parentheses(node), exp.Cast) and value.to.is_type(exp.DType.DATE)
-    return cast(node, "TIMESTAMPTZ") if is_date else node
+    for argument in list(node.iter_expressions()):
+        if types.of(argument) == type_names.DATE:
+            key, index = argument.arg_key or "", argument.index
+            put(node, key, index, cast(argument, "TIMESTAMPTZ"))
+    return node
 
 
 def _format(node: exp.Expr) -> exp.Expr:
@@ -165,20 +191,7 @@ def _format(node: exp.Expr) -> exp.Expr:
 
 
 def _at_time_zone(node: exp.AtTimeZone) -> exp.Expr:
-    _check_zone(node.args["zone"])
-    return node
-
-
-def _timezone(zone: exp.Expr, time: exp.Expr) -> exp.Expr:
-    _check_zone(zone)
-    return call("timezone", zone, time)
-
-
-def _check_zone(node: exp.Expr) -> None:
-    """PostgreSQL counts an offset to the west, and gives abbreviations such as CET no summer time. DuckDB does not."""
-    zone = string_in(node)
-    if zone is not None and "/" not in zone and zone.upper() not in ("UTC", "GMT"):
-        raise unsupported(f"the time zone \"{zone}\" is not supported: use a name, such as 'Europe/Berlin' or 'UTC'")
+    return call("timezone", checked_zone(node.args["zone"]), node.this)
 
 
 def _first_or_last(node: exp.First | exp.Last) -> exp.Expr:
@@ -190,11 +203,8 @@ def _first_or_last(node: exp.First | exp.Last) -> exp.Expr:
 
 RULES = Rules(
     nodes={
-        exp.Sub: _subtraction,
-        exp.Div: _division,
         exp.Interval: _interval,
         exp.Extract: _extract,
-        exp.ExplodingGenerateSeries: _series,
         exp.AtTimeZone: _at_time_zone,
         exp.First: _first_or_last,
         exp.Last: _first_or_last,
@@ -204,10 +214,20 @@ RULES = Rules(
         ("date_trunc", 2): _date_trunc,
         ("date_trunc", 3): _date_trunc_in_zone,
         ("date_bin", 3): _date_bin,
-        ("timezone", 2): _timezone,
+        ("timezone", 2): lambda zone, time: call("timezone", checked_zone(zone), time),
+        ("make_timestamptz", 7): lambda *parts: call("make_timestamptz", *parts[:6], checked_zone(parts[6])),
         ("to_char", 2): lambda time, text: call("strftime", time, _format(text)),
         ("to_date", 2): lambda value, text: cast(call("strptime", value, _format(text)), "DATE"),
         ("to_timestamp", 2): lambda value, text: cast(call("strptime", value, _format(text)), "TIMESTAMPTZ"),
+    },
+    typed={
+        exp.Add: _sum_or_difference,
+        exp.Sub: _sum_or_difference,
+        exp.Div: _division,
+        "make_interval": _make_interval,
+        exp.ExplodingGenerateSeries: _dates_as_instants,
+        exp.AtTimeZone: _dates_as_instants,
+        **dict.fromkeys(("date_trunc", "date_bin", "timezone"), _dates_as_instants),
     },
     macros=_MACROS,
 )
