@@ -10,7 +10,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.standard_sql.engine.tables import Device
 from iotdb_cluster.standard_sql.engine.times import TimeRange
-from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.paths import is_prefix, stored_path
 from iotdb_cluster.types.precision import Precision
 
 _FETCH_ROWS = 65_536
@@ -23,6 +23,7 @@ class NodeReader:
         self._session = session
         self._interruption = interruption
         self._lock = threading.Lock()
+        self._versions: dict[str, int] = {}
 
     @property
     def precision(self) -> Precision:
@@ -36,7 +37,13 @@ class NodeReader:
     def schema_version(self, database: str) -> int:
         """A number that changes with the result of `devices`."""
         with self._request():
-            return self._session.schema_version(f"{database}.**")
+            self._versions.pop(database, None)
+            self._versions[database] = self._session.schema_version(f"{database}.**")
+            return self._versions[database]
+
+    def listed_version(self, device: str) -> tuple[str, int]:
+        """The database of a listed device, and its last `schema_version`. That is the version of a new statement."""
+        return next(each for each in reversed(self._versions.items()) if is_prefix(each[0], device))
 
     def devices(self, database: str) -> list[Device]:
         with self._request():

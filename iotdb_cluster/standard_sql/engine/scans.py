@@ -26,6 +26,9 @@ class Scan(Protocol):
     """What DuckDB reads in place of a table. It may read it several times."""
 
     @property
+    def selection(self) -> "Selection": ...
+
+    @property
     def schema(self) -> pa.Schema: ...
 
     def batches(self, reader: NodeReader) -> Iterator[pa.RecordBatch]: ...

@@ -7,6 +7,7 @@ import duckdb
 import pyarrow as pa
 from sqlglot import exp
 
+from iotdb_cluster.standard_sql.engine.completeness import CompleteScan
 from iotdb_cluster.standard_sql.engine.duck import arrow_type, with_postgres_types
 from iotdb_cluster.standard_sql.engine.meanings.expression_types import Types
 from iotdb_cluster.standard_sql.engine.meanings.scopes import Schemas
@@ -25,7 +26,7 @@ class _Source:
         self.scan = scan
         self.schema = scan.schema
         self.error: Exception | None = None
-        self._reader = reader
+        self._complete = CompleteScan(scan, reader)
 
     def __arrow_c_schema__(self) -> object:
         return self.schema.__arrow_c_schema__()
@@ -35,7 +36,7 @@ class _Source:
 
     def _batches(self) -> Iterator[pa.RecordBatch]:
         try:
-            yield from self.scan.batches(self._reader)
+            yield from self._complete.batches()
         except Exception as error:
             # DuckDB passes on only the text of a traceback.
             self.error = error

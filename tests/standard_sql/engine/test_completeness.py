@@ -1,0 +1,43 @@
+"""A result never ends early without an error."""
+
+import pytest
+
+from iotdb_cluster.standard_sql.engine.reader import NodeReader
+from tests.standard_sql.engine.rig import opened
+
+QUERIES = ["SELECT * FROM m", "SELECT sum(v) FROM m"]
+
+
+def run_before_the_first_read(monkeypatch, change):
+    """The change comes after the query has found its tables."""
+    pending = [change]
+    for name in ("rows", "query"):
+        real = getattr(NodeReader, name)
+
+        def read(*arguments, real=real, **options):
+            while pending:
+                pending.pop()()
+            return real(*arguments, **options)
+
+        monkeypatch.setattr(NodeReader, name, read)
+
+
+@pytest.mark.parametrize("sql", QUERIES)
+def test_a_dropped_database_fails_the_query(database, monkeypatch, sql):
+    database.execute("INSERT INTO $.m.a(time, v) VALUES (1, 1.5)")
+    run_before_the_first_read(monkeypatch, lambda: database.execute("DROP DATABASE $"))
+    assert "incomplete" in database.error(sql).message
+
+
+def test_a_revoked_privilege_fails_the_query(node, database, monkeypatch):
+    database.execute("INSERT INTO $.m.a(time, v) VALUES (1, 1.5)", "CREATE USER reader 'a secret'")
+    database.execute("GRANT READ ON $.** TO USER reader")
+    with opened(node, database.name, "reader", "a secret") as own:
+        run_before_the_first_read(monkeypatch, lambda: database.execute("REVOKE READ ON $.** FROM USER reader"))
+        assert "incomplete" in own.error(QUERIES[0]).message
+
+
+def test_a_new_series_does_not(database, monkeypatch):
+    database.execute("INSERT INTO $.m.a(time, v) VALUES (1, 1.5)")
+    run_before_the_first_read(monkeypatch, lambda: database.execute("INSERT INTO $.m.a(time, w) VALUES (1, 2)"))
+    assert [(1.5,)] == database.rows("SELECT v FROM m")
