@@ -164,9 +164,10 @@ class ContinuousQueries:
         for query in self.queries:
             if not query.watches(step.database):
                 continue
-            spans = [span._replace(first=max(ALL_TIMES.first, span.first - query.look_back)) for span in step.spans]
+            is_source = query.reads_from(step.database)
+            spans = [query.affected_by(span, is_source=is_source) for span in step.spans]
             upkeep = query.upkeep
-            if notes_late and query.reads_from(step.database):
+            if notes_late and is_source:
                 # A database reports all times when it begins to record, whether it has points there or not.
                 written = [span for span in spans if not span.deleted and span != ALL_TIMES]
                 upkeep = upkeep._replace(late=upkeep.late.with_changes(written))
@@ -213,7 +214,8 @@ class ContinuousQueries:
             query = self.named(seen.name)
             if query.first_pending < seen.first_pending or seen.round not in (ANY_ROUND, query.backlog.round):
                 raise PlanOutdated(f"CQ {seen.name} has new work: plan the expiry again")
-            left = [one._replace(first=max(one.first, seen.cut + 1)) for one in query.upkeep.reopened]
+            intact_from = seen.cut + query.reach.max_gap + 1
+            left = [one._replace(first=max(one.first, intact_from)) for one in query.upkeep.reopened]
             reopened = tuple(one for one in left if one.first <= one.last)
             changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
         others = [guard for guard in self.guarded if guard.database != step.expiry.database]

@@ -3,6 +3,7 @@
 from enum import IntEnum
 from typing import NamedTuple
 
+from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
@@ -11,6 +12,18 @@ from iotdb_cluster.types.patterns import BELOW, overlap
 PathTimes = tuple[tuple[str, int], ...]
 
 EVERY_DEVICE = ""
+
+_WITH_REACH = -1
+"""In the place of `look_back`, it says that a `Reach` and the real `look_back` follow."""
+
+
+class Reach(NamedTuple):
+    """How far a point counts beyond its own windows. Only time-weighted aggregates have a reach."""
+
+    max_gap: int = 0
+    """A value holds for at most so long after its point."""
+    line_gap: int = 0
+    """A line leads to a point from at most so long before it. It is 0 without lines."""
 
 
 class Reopened(NamedTuple):
@@ -67,6 +80,8 @@ class ContinuousQuery(NamedTuple):
     backlog: Backlog = Backlog(taken=(ALL_TIMES,))
     error: str = ""
     upkeep: Upkeep = Upkeep()
+    reach: Reach = Reach()
+    """It needs `Feature.WEIGHTED_QUERIES`."""
 
     @property
     def first_pending(self) -> int:
@@ -85,23 +100,36 @@ class ContinuousQuery(NamedTuple):
         """Targets count, too: a former leader may still write an outdated result, which must be corrected."""
         return self.reads_from(database) or overlap(self.writes, [database + BELOW])
 
+    def affected_by(self, span: Span, *, is_source: bool) -> Span:
+        """The times of the windows that a change affects. A run finds the earlier windows that a line reaches."""
+        last = min(ALL_TIMES.last, span.last + self.reach.max_gap) if is_source else span.last
+        return span._replace(first=max(ALL_TIMES.first, span.first - self.look_back), last=last)
+
     def feeds(self, other: "ContinuousQuery") -> bool:
         """True if the other query may read the results of this one."""
         return overlap(self.writes, other.reads)
 
     def encode(self) -> bytes:
-        """The layout of format 4, which lacks `upkeep`."""
+        """The layout of format 4, which lacks `upkeep`. Only a query that has a reach stores it."""
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
-        patterns = i64(self.created) + i64(self.look_back) + each(self.reads, text) + each(self.writes, text)
+        reach = b"" if self.reach == Reach() else b"".join(map(i64, (_WITH_REACH, *self.reach)))
+        patterns = i64(self.created) + reach + i64(self.look_back) + each(self.reads, text) + each(self.writes, text)
         return head + patterns + encode_backlog(self.backlog) + text(self.error)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "ContinuousQuery":
         name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
         time_zone, created, look_back = reader.text(), reader.i64(), reader.i64()
+        reach = Reach()
+        if look_back == _WITH_REACH:
+            reach, look_back = Reach(reader.i64(), reader.i64()), reader.i64()
+            if not 0 <= reach.line_gap <= reach.max_gap:
+                raise MalformedInput(f"a continuous query with the reach {tuple(reach)}")
         reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
         backlog, error = read_backlog(reader), reader.text()
-        return cls(name, statement, user, identity, time_zone, created, look_back, reads, writes, backlog, error)
+        return cls(
+            name, statement, user, identity, time_zone, created, look_back, reads, writes, backlog, error, reach=reach
+        )
 
 
 class LossCause(IntEnum):

@@ -72,6 +72,7 @@ class Feature(Enum):
     REFUSED_WRITES = FORMAT_5, "requests for the writes that another node has refused"
 
     EXPIRY_PAUSES = FORMAT_6, "waits of an expiry that leave out the time without power"
+    WEIGHTED_QUERIES = FORMAT_6, "continuous queries with time-weighted aggregates"
 
     JOBS = FORMAT_6, "reports of jobs"
     PIPES = FORMAT_6, "pipes"

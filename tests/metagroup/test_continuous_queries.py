@@ -13,6 +13,7 @@ from iotdb_cluster.metagroup.continuous_query import (
     GuardedExpiry,
     Loss,
     LossCause,
+    Reach,
     Reopened,
     WaitPause,
 )
@@ -139,6 +140,14 @@ def test_the_pause_of_a_wait_is_kept_in_entries_and_snapshots():
     assert step == read_all(read_continuous_query_step, "step", step.encode())
     state = MetaState(continuous_queries=with_notes(NOTES).after(step))
     assert (step.expiry,) == decode_state(encode_state(state)).continuous_queries.guarded
+
+
+def test_a_query_keeps_its_reach_and_a_change_of_a_source_covers_it():
+    queries = ContinuousQueries((QUERY._replace(reach=Reach(max_gap=100, line_gap=40)),))
+    assert queries == decode_state(encode_state(MetaState(continuous_queries=queries))).continuous_queries
+    for database, affected in (("root.a", Span(490, 600)), ("root.b", Span(490, 500))):
+        after = queries.after_changes(PointsChanged(database, (Span(500, 500),)), notes_late=True)
+        assert (affected,) == after.queries[0].backlog.waiting
 
 
 @pytest.mark.parametrize("seen", [SeenQuery("c", 5, ANY_ROUND, 4), SeenQuery("c", 4, 0, 3)])

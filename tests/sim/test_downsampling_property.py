@@ -1,6 +1,7 @@
 """Random orders of writes, history, deletes, TTLs, new types and tiers.
 
 Each result equals a recomputation from all points written and not deleted, or a loss is reported for its window.
+The first tier has sums of points, or a time-weighted aggregate. The second one adds these up.
 """
 
 from random import Random
@@ -10,6 +11,7 @@ import pytest
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.metagroup.continuous_query import LossCause
 from iotdb_cluster.requests.continuous.results import NO_TIMES, ResultRules
+from tests.random_sql.weighted_oracle import WeightedCall, agree
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
 
@@ -18,11 +20,18 @@ pytestmark = pytest.mark.slow
 STEPS = 30
 TOO_LARGE = "large"
 """A device whose sums DOUBLE cannot hold exactly."""
+WEIGHTED = (
+    WeightedCall("time_weighted_sum", "*", max_gap=25_000),
+    WeightedCall("time_weighted_sum", "*", max_gap=100_000, is_linear=True),
+    WeightedCall("increase", "*", max_gap=60_000),
+)
 
 
 class Story:
-    def __init__(self, seed, nodes):
+    def __init__(self, seed, nodes, call=None):
         self.random = Random(seed)
+        self.call = call
+        self.max_gap = call.max_gap if call else 0
         wait_s = self.random.choice([0, 10, 604_800, 604_800])
         self.scene = QueryScene(nodes, f"downsampling {seed}", ttl_max_wait_s=wait_s)
         self.devices = ["a", "b"]
@@ -33,7 +42,7 @@ class Story:
         """Points that had expired before the second tier was created do not count for it."""
         for database in self.expired:
             self.scene.sql(f"CREATE DATABASE {database}")
-        self.scene.sql(FINE)
+        self.scene.sql(FINE.replace("sum(*)", str(call or "sum(*)")))
 
     def play(self):
         steps = {
@@ -45,7 +54,7 @@ class Story:
             self.scene.run_ms(self.random.choice([0, 0, 300, 1_500, 4_000]))
             self.note_expiry()
         self.add_tier()
-        self.scene.run_ms(COARSE_MS)
+        self.scene.run_ms(COARSE_MS + self.max_gap)
         self.scene.come_to_rest()
         self.note_expiry()
 
@@ -113,7 +122,7 @@ class Story:
         if self.coarse_from is None:
             self.scene.sql(COARSE)
             self.note_expiry()
-            self.coarse_from = self.expired["root.raw"]
+            self.coarse_from = self.expired["root.raw"] + self.max_gap
 
     def restart(self):
         self.scene.restart_all()
@@ -133,9 +142,14 @@ class Story:
                 for loss in self.scene.queries.losses
                 if loss.query in queries and (loss.cause is not LossCause.LEFT_OUT or device in loss.detail.split("."))
             ]
-            expected, found = self.scene.sums(device, window_ms), self.scene.points(f"root.{name}.{device}")
+            expected = (
+                self.scene.weighted(device, window_ms, self.call) if self.call else self.scene.sums(device, window_ms)
+            )
+            found = self.scene.points(f"root.{name}.{device}")
             for time in sorted(time for time in {*expected, *found} if time > after):
-                is_right = expected.get(time) == found.get(time)
+                is_right = (
+                    agree(expected.get(time), found.get(time)) if self.call else expected.get(time) == found.get(time)
+                )
                 is_reported = any(loss.first < time + window_ms and time <= loss.last for loss in losses)
                 assert is_right or is_reported, (
                     f"a silent loss in root.{name}.{device} at {time}: {found.get(time)}, not {expected.get(time)}"
@@ -144,8 +158,8 @@ class Story:
         return right
 
 
-def right_results(seed, nodes=1):
-    story = Story(seed, nodes)
+def right_results(seed, nodes=1, call=None):
+    story = Story(seed, nodes, call)
     story.play()
     return story.check()
 
@@ -159,6 +173,11 @@ def test_each_result_is_right_or_its_loss_is_reported(seed):
 @pytest.mark.parametrize("seed", range(30, 34))
 def test_the_same_holds_for_spread_databases(seed):
     assert right_results(seed, nodes=4) > 0
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 32))])
+def test_the_same_holds_for_values_that_reach_other_windows(seed):
+    assert right_results(seed, nodes=4 if seed > 28 else 1, call=WEIGHTED[seed % len(WEIGHTED)]) > 0
 
 
 def report_no_loss(patch):

@@ -176,6 +176,15 @@ def files_of_format_5(session, turn):
     session.insert_tablet("root.hours.d", ["gaps"], ["DOUBLE"], times[200::3], [decimals[200::3]])
 
 
+def queries_of_format_6(session, turn):
+    """A continuous query with a reach. No window is due before 2100."""
+    if turn == 1:
+        session.execute(
+            f"CREATE CQ held RESAMPLE BOUNDARY {YEAR_2100} BEGIN SELECT time_weighted_avg(d, 'method'='linear') "
+            "INTO root.db6.held(d) FROM root.hours.d GROUP BY(1h) END"
+        )
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -192,3 +201,5 @@ if __name__ == "__main__":
                 from_format_5(session, turn)
                 accounts_of_format_5(session, turn)
                 files_of_format_5(session, turn)
+            if number >= 6:
+                queries_of_format_6(session, turn)

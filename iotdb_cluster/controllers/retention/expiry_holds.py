@@ -12,7 +12,7 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import expired_for
 
 _ROUNDS_COUNTED = 3
@@ -54,14 +54,14 @@ class ExpiryHolds:
     def must_know_until(self) -> int:
         """The meta group must know all changes up to this time, or else they could be deleted unread.
 
-        That is the end of the last window that the deletion reaches.
+        That is the end of the last window that the deletion reaches, and of the lines that begin in it.
         """
         allowed = self._allowed(self._needed, None)
         ends = list(allowed.values()) if self._pipes else [LEAST_TIME]
         for query in self._readers:
             cut, schedule = self._latest_of(query, allowed), self._pending.schedule_of(query)
-            if cut >= schedule.boundary:
-                ends.append(schedule.end_of(schedule.window_at(cut)) - 1)
+            if cut != LEAST_TIME and (reached := cut + query.reach.max_gap) >= schedule.boundary:
+                ends.append(schedule.end_of(schedule.window_at(reached)) - 1 + query.reach.line_gap)
         return max(ends)
 
     def shortest_ttl_of(self, query: ContinuousQuery) -> int | None:
@@ -90,8 +90,9 @@ class ExpiryHolds:
         else:
             allowed = self._until_unsent(allowed, self._pipes, knows_changes=knows_changes)
         cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}
+        reached = {query.name: min(GREATEST_TIME, cuts[query.name] + query.reach.max_gap) for query in self._readers}
         losses = [
-            Loss(name, LossCause.EXPIRED_UNREAD, self._database, needed[name], cut)
+            Loss(name, LossCause.EXPIRED_UNREAD, self._database, needed[name], reached[name])
             for name, cut in cuts.items()
             if needed[name] <= cut
         ]

@@ -23,6 +23,19 @@ def _parsed(text: str, time_zone: str, created: int, precision: Precision) -> Cr
     return statement
 
 
+def first_changed(query: ContinuousQuery, schedule: Schedule, window: int) -> int:
+    """The start of the first window whose result a point may change that comes from the start of this one on."""
+    start = schedule.start_of(window)
+    if not query.reach.line_gap:
+        return start
+    return schedule.start_of(schedule.window_at(start - query.reach.line_gap - query.look_back))
+
+
+def first_needed(query: ContinuousQuery, schedule: Schedule, window: int) -> int:
+    """The time of the first point that a query may need, while its windows from this one on are pending."""
+    return max(ALL_TIMES.first + 1, first_changed(query, schedule, window) - query.reach.max_gap)
+
+
 class PendingWindows:
     """Answers for one state of the meta group, at the time `now`."""
 
@@ -37,7 +50,7 @@ class PendingWindows:
 
     def needed_from(self, query: ContinuousQuery) -> int:
         """The time from which on the query still needs the points of its sources."""
-        return self.schedule_of(query).start_of(self._first_window(query, only_due=False))
+        return first_needed(query, self.schedule_of(query), self._first_window(query, only_due=False))
 
     def computed_until(self, query: ContinuousQuery) -> int:
         """The start of the first window that is not computed, or has to be computed again."""
@@ -73,7 +86,8 @@ class PendingWindows:
             first = query.first_pending
             for feeder in self._queries.feeders_of(query):
                 if not only_due or self.is_behind(feeder):
-                    next_result = self.schedule_of(feeder).start_of(self._first_window(feeder, only_due=only_due))
+                    window = self._first_window(feeder, only_due=only_due)
+                    next_result = first_changed(feeder, self.schedule_of(feeder), window)
                     first = min(first, next_result - query.look_back)
             self._firsts[key] = self.schedule_of(query).window_at(first)
         return self._firsts[key]

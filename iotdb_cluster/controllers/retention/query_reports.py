@@ -50,6 +50,8 @@ def query_reports(state: MetaState, time_ns: int) -> tuple[QueryReport, ...]:
     pending, reports = PendingWindows(queries, state.precision, now), []
     for query in queries.queries:
         waiting = [guard for guard in queries.guarded if query.name in guard.waits_for]
+        if query.reach.max_gap and not pending.is_behind(query):
+            waiting = []  # With a TTL below `max_gap`, points always wait for the open window. That is no problem.
         since = min((guard.since + guard.pause.length for guard in waiting), default=now)
         reports.append(
             QueryReport(

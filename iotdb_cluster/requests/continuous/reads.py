@@ -9,6 +9,7 @@ from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.sql_types import SqlType
+from iotdb_cluster.query.functions.weighted import Weighted
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.query.plan.planner import QueryPlanner
@@ -76,11 +77,15 @@ class WindowReader:
             )
         return found
 
-    async def times_with_points(self, series: Sequence[KnownSeries], windows: range) -> dict[str, Times]:
-        """For each series, the starts of the windows in which it has points. Without GROUP BY, the times of these."""
+    async def times_with_points(self, series: Sequence[KnownSeries], windows: range, max_gap: int) -> dict[str, Times]:
+        """For each series, the starts of the windows in which it has points. Without GROUP BY, the times of these.
+
+        With a `max_gap`, the windows in which the value of an earlier point holds count, too.
+        """
         if self._grouping is None:
             return {path: points.times for path, points in (await self.points(series, windows)).items()}
-        counts = await self._read(replace(_of_all("count"), grouping=self._grouping), series, windows)
+        query = _time_with_value(f"{max_gap}{self._context.precision}") if max_gap else _of_all("count")
+        counts = await self._read(replace(query, grouping=self._grouping), series, windows)
         return {path: points.times[points.values != 0] for path, points in counts.items()}
 
     async def first_times(
@@ -89,8 +94,10 @@ class WindowReader:
         """The time of the first point from `start` and before `end`, for the series that have one."""
         return await self._times("min_time", series, start, end)
 
-    async def last_times(self, series: Sequence[KnownSeries], end: int | None = None) -> dict[str, int]:
-        return await self._times("max_time", series, None, end)
+    async def last_times(
+        self, series: Sequence[KnownSeries], end: int | None = None, start: int | None = None
+    ) -> dict[str, int]:
+        return await self._times("max_time", series, start, end)
 
     async def _times(
         self, function: str, series: Sequence[KnownSeries], start: int | None, end: int | None
@@ -141,6 +148,12 @@ def _columns_by_series(bound: BoundQuery) -> Iterator[Copy]:
 
 def _of_all(function: str) -> Query:
     return Query((Item(Call(function, (Path(ANY_NODES),), written=function)),), (ROOT,))
+
+
+def _time_with_value(max_gap: str) -> Query:
+    """The time for which a value holds, in series of any type."""
+    has_value, options = Call("is not null", (Path(ANY_NODES),)), (("value", "true"), ("max_gap", max_gap))
+    return Query((Item(Call(Weighted.TIME_IN_STATE, (has_value,), options, Weighted.TIME_IN_STATE)),), (ROOT,))
 
 
 def _between(query: Query, start: int | None, end: int | None) -> Query:

@@ -2,6 +2,8 @@
 
 A result must never be replaced by one from fewer points. So a stored result is *frozen* once its window has lost
 points by expiry. Later changes in such a window cannot be applied, and are reported as a loss.
+
+With time-weighted aggregates, the points of a window include the earlier one whose value holds in it.
 """
 
 from collections.abc import Iterable, Sequence
@@ -49,6 +51,8 @@ class Target:
     extent: tuple[int, int] | None
     """The times of their first and their newest point. None if they have none, or the run does not need them."""
     expiry: Expiry
+    cut: int
+    """Windows that begin up to this time may have lost points. It is later than the expiry if values hold."""
 
 
 class Decision(NamedTuple):
@@ -77,6 +81,11 @@ class ResultRules:
         for device, first, last in query.upkeep.reopened:
             self._reopened.setdefault(device, []).append((first, last))
 
+    @property
+    def has_changes(self) -> bool:
+        """True if points were written or deleted at the times of the run."""
+        return bool(self._late or self._deletes)
+
     def is_late(self, times: Times) -> Mask:
         """True for the windows in which points were written since they were last computed."""
         return _within(times, self._late)
@@ -96,12 +105,12 @@ class ResultRules:
     def decide(self, target: Target) -> Decision:
         new, stored, expiry = self._valid_results(target), target.stored, target.expiry
         is_kept = new.times > expiry.not_kept
-        if not len(stored) and (not len(new) or new.times[0] > expiry.of_sources):
+        if not len(stored) and (not len(new) or new.times[0] > target.cut):
             return Decision(written=new.times[is_kept])
 
         deletes = self.deletes_of(target.copy)
         is_known, is_same = _compared(new, stored)
-        is_old, is_frozen = self._is_old(target, new.times), self._is_old(target, stored.times)
+        is_old, is_frozen = self.is_old(target, new.times), self.is_old(target, stored.times)
         # A window without points keeps its result, which may be imported or stem from a source that was dropped.
         may_change = _has(target.with_points, stored.times) | _within(stored.times, self._in_windows(deletes))
         may_change &= ~is_frozen & (stored.times < self._end) & (stored.times > expiry.not_kept)
@@ -116,6 +125,9 @@ class ResultRules:
         # If results have expired too, a missing one does not prove that its window was empty.
         may_have_had_result = new.times <= expiry.of_target
         is_doubtful = is_revived & may_have_had_result & (new.times > expiry.target_ttl)
+        if target.cut > expiry.of_sources:
+            # A value that held just until the start of a window gave it no result. But its rise or line ends there.
+            is_doubtful |= is_revived & (new.times == target.cut)
         outdated = self._outdated(target, stored.times[is_frozen], new.times[is_same], deletes)
         lost = np.union1d(outdated, new.times[is_doubtful | (is_refused & ~may_have_had_result)])
         has_frozen = bool(is_frozen.any() or is_refused.any())
@@ -137,10 +149,10 @@ class ResultRules:
             is_valid &= new.values != 0
         return new.where(is_valid)
 
-    def _is_old(self, target: Target, times: Times) -> Mask:
+    def is_old(self, target: Target, times: Times) -> Mask:
         """True for the windows that may have lost points by expiry."""
         reopened = [*self._reopened.get(EVERY_DEVICE, ()), *self._reopened.get(target.copy.device, ())]
-        return (times <= target.expiry.of_sources) & ~_within(times, reopened)
+        return (times <= target.cut) & ~_within(times, reopened)
 
     def _may_revive(self, target: Target, times: Times) -> Mask:
         """True for the old windows whose points were written after the expiry, if they have no result.
@@ -158,7 +170,9 @@ class ResultRules:
         is_cut = frozen >= self.first_cut_window(expired)
         is_unexpected = ~is_cut & ~_has(unchanged, frozen) & target.expiry.is_exact
         has_new_points = _has(target.with_points, frozen) & (self.is_late(frozen) | is_unexpected)
-        has_deletes = is_cut & _within(frozen, self._in_windows(span for span in deletes if span.last > expired))
+        # The spans reach beyond the deleted times by `max_gap`.
+        of_kept_points = [span for span in deletes if span.last - self._query.reach.max_gap > expired]
+        has_deletes = is_cut & _within(frozen, self._in_windows(of_kept_points))
         return frozen[has_new_points | has_deletes]
 
     def _in_windows(self, spans: Iterable[Span]) -> list[tuple[int, int]]:

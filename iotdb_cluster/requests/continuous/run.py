@@ -12,6 +12,7 @@ from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.requests.continuous.parts import patterns_of
+from iotdb_cluster.requests.continuous.reach import Neighbours
 from iotdb_cluster.requests.continuous.reads import WindowReader
 from iotdb_cluster.requests.continuous.targets import RunTargets
 from iotdb_cluster.requests.continuous.update import WindowUpdate, check_current
@@ -23,6 +24,7 @@ from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
+from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, RESULT_WRITES
 
@@ -45,6 +47,8 @@ class ContinuousQueryRun:
         _check_privileges(node, query)
         clock, settings = node.context.clock, node.context.settings
         context = QueryContext(0, clock, settings, CONSISTENCY_STRONG, self._schedule.zone, node.precision)
+        # The windows have ended by the agreed time. A clock that is behind must not cut their last values short.
+        context.present = GREATEST_TIME
         self._reader = WindowReader(node, context, self._statement)
         self._writes = Writes(
             node.context, node.cluster, node.group_client.guarded(partial(check_current, node, query))
@@ -75,12 +79,15 @@ class ContinuousQueryRun:
         return RunResult(windows.stop, targets.describe_left_out(), notes)
 
     async def _first_windows(self, pending: range, targets: RunTargets) -> range:
-        """Skip the windows before the next point or result, and take as many as one run may have."""
+        """Skip the windows before the next point, held value or result, and take as many as one run may have."""
         schedule = self._schedule
         start, end = schedule.start_of(pending.start), schedule.end_of(pending.stop - 1)
         series = [*targets.selected, *targets.stored, *[targets.known[path] for path in targets.left_out]]
         series = list({one.path: one for one in series}.values())
         first = min((await self._reader.first_times(series, start, end)).values(), default=end)
+        neighbours = Neighbours(self._reader, self._query.reach, targets.known)
+        if first > start and await neighbours.any_holds_at(targets.selected, start):
+            first = start
         if self._select.fill is not None and first > start:
             first = min(first, await self._first_filled(targets.selected, start))
         low = pending.stop if first >= end else schedule.window_at(first - self._query.look_back)

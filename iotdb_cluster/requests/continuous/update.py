@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.controllers.retention.pending_windows import statement_of
+from iotdb_cluster.controllers.retention.pending_windows import first_changed, first_needed, statement_of
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, ValueRefused
 from iotdb_cluster.metagroup.continuous_queries import REOPENED_MAX
 from iotdb_cluster.metagroup.continuous_query import EVERY_DEVICE, ContinuousQuery, Loss, LossCause, Reopened
@@ -17,6 +17,7 @@ from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.requests.continuous.expiry import RunExpiry
+from iotdb_cluster.requests.continuous.reach import Neighbours
 from iotdb_cluster.requests.continuous.reads import WindowReader, points_by_target
 from iotdb_cluster.requests.continuous.results import NO_POINTS, NO_TIMES, Decision, Expiry, ResultRules, Target
 from iotdb_cluster.requests.continuous.targets import BoundPart, RunTargets, names_of
@@ -25,6 +26,7 @@ from iotdb_cluster.requests.into.targets import Copy
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.precision import LEAST_TIME
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
 """A write that is refused with one of these codes will be refused again, while other targets can be written."""
@@ -59,6 +61,7 @@ class WindowUpdate:
         self._start, self._end = self._schedule.start_of(windows.start), self._schedule.start_of(windows.stop)
         self._rules = ResultRules(query, statement, self._end)
         self._expiry = RunExpiry(node, query, self._start)
+        self._neighbours = Neighbours(reader, query.reach, targets.known)
         self._lost: dict[str, tuple[int, int]] = {}
         """The first and the last lost window, by source."""
         self._frozen_devices: set[str] = set()
@@ -83,6 +86,8 @@ class WindowUpdate:
             await self._write([_only(piece, decisions[piece.copy.path].written) for piece in page], part)
         if self._select.fill is not None and self._select.grouping is not None:
             await self._find_gaps(targets)
+        if self._query.reach.line_gap and self._rules.has_changes:
+            await self._find_changed_lines(targets)
         return []
 
     async def notes(self, copies: Sequence[Copy], skipped_from: int) -> RunNotes:
@@ -90,6 +95,7 @@ class WindowUpdate:
         losses = [*await self._losses_of_left_out(), *await self._losses_by_deletes(copies, skipped_from)]
         if self._lost:
             first, last = min(first for first, _ in self._lost.values()), max(last for _, last in self._lost.values())
+            first = min(first, first_changed(self._query, self._schedule, self._schedule.window_at(first)))
             last = self._schedule.end_of(self._schedule.window_at(last)) - 1
             losses.append(Loss(self._query.name, LossCause.PARTLY_EXPIRED, names_of(list(self._lost)), first, last))
         devices = sorted(self._revived_devices - self._frozen_devices)
@@ -103,9 +109,14 @@ class WindowUpdate:
     async def _read_targets(self, copies: Sequence[Copy], computed: Mapping[str, Points]) -> list[Target]:
         known, sources = self._targets.known, self._sources_of(copies)
         stored = await self._reader.points([known[copy.path] for copy in copies if copy.path in known], self._windows)
-        with_points = await self._reader.times_with_points(sources, self._windows) if self._needs_points() else None
+        with_points = None
+        if self._needs_points():
+            with_points = await self._reader.times_with_points(sources, self._windows, self._query.reach.max_gap)
         await check_current(self._node, self._query)
         expiries = await self._expiry.of(copies)
+        cuts = await self._neighbours.cuts(
+            copies, expiries, first_needed(self._query, self._schedule, self._windows.start)
+        )
         firsts: dict[str, int] = {}
         lasts: dict[str, int] = {}
         if self._select.fill is not None or self._has_cut_window(expiries):
@@ -118,7 +129,8 @@ class WindowUpdate:
                 times = reduce(np.union1d, [with_points.get(path, NO_TIMES) for path in copy.selected])
             known_times = [found[path] for found in (firsts, lasts) for path in copy.selected if path in found]
             extent = (min(known_times), max(known_times)) if known_times else None
-            targets.append(Target(copy, results, stored.get(copy.path, NO_POINTS), times, extent, expiries[copy.path]))
+            own = stored.get(copy.path, NO_POINTS)
+            targets.append(Target(copy, results, own, times, extent, expiries[copy.path], cuts[copy.path]))
         return targets
 
     def _sources_of(self, copies: Sequence[Copy]) -> list[KnownSeries]:
@@ -133,8 +145,9 @@ class WindowUpdate:
         return not is_plain or any(clause is not None for clause in (select.where, select.having, select.fill))
 
     def _has_cut_window(self, expiries: Mapping[str, Expiry]) -> bool:
-        """True if the expiry of a source lies within one of the windows."""
-        times = {expiry.of_sources for expiry in expiries.values() if expiry.of_sources >= self._start}
+        """True if the expiry of a source lies within one of the windows, or within the reach of a value before."""
+        earliest = self._start - self._query.reach.max_gap
+        times = {expiry.of_sources for expiry in expiries.values() if expiry.of_sources >= earliest}
         return any(self._rules.first_cut_window(time) < self._end for time in times)
 
     async def _find_gaps(self, targets: Sequence[Target]) -> None:
@@ -146,6 +159,22 @@ class WindowUpdate:
             self._gaps.append(Span(before, self._start - 1))
         if self._schedule.window_at(after) > self._windows.stop:
             self._gaps.append(Span(self._end, after))
+
+    async def _find_changed_lines(self, targets: Sequence[Target]) -> None:
+        """If the first point from the start of the run on has changed, so has the line from the point before it."""
+        lines = await self._neighbours.lines_across([target.copy for target in targets], self._start)
+        earliest = self._start
+        for target in targets:
+            for start, end in (lines[path] for path in target.copy.reads if path in lines):
+                is_written = end is not None and end < self._end and self._rules.is_late(np.array([end]))[0]
+                if not (is_written or self._rules.deletes_of(target.copy)):
+                    continue
+                window = self._schedule.start_of(self._schedule.window_at(start - self._query.look_back))
+                earliest = min(earliest, window)
+                if window < self._start and self._rules.is_old(target, np.array([window]))[0]:
+                    self._note(target.copy, Decision(lost=np.array([window, self._start - 1])))
+        if earliest < self._start:
+            self._gaps.append(Span(earliest, self._start - 1))
 
     # -- writing -----------------------------------------------------------------------------------------------------
 
@@ -176,7 +205,8 @@ class WindowUpdate:
 
     def _note(self, copy: Copy, decision: Decision) -> None:
         if len(decision.lost):
-            self._lost[copy.selected[0]] = int(decision.lost[0]), int(decision.lost[-1])
+            times = [int(decision.lost[0]), int(decision.lost[-1]), *self._lost.get(copy.selected[0], ())]
+            self._lost[copy.selected[0]] = min(times), max(times)
         if decision.has_frozen:
             self._frozen_devices.add(copy.device)
         if decision.has_revived:
@@ -187,7 +217,8 @@ class WindowUpdate:
         series = [self._targets.known[path] for path in self._targets.left_out]
         if not (series and self._windows):
             return []
-        found = await self._reader.first_times(series, self._start, self._schedule.end_of(self._windows.stop - 1))
+        start = max(LEAST_TIME, self._start - self._query.reach.max_gap)
+        found = await self._reader.first_times(series, start, self._schedule.end_of(self._windows.stop - 1))
         loss = Loss(self._query.name, LossCause.LEFT_OUT, names_of(list(found)), self._start, self._end - 1)
         return [loss] if found else []
 

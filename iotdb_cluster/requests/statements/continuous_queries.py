@@ -26,9 +26,9 @@ from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.query.plan.scope_binder import has_aggregate
-from iotdb_cluster.query.plan.weighted_clauses import calls_of
 from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.continuous.parts import RULES, check_items, patterns_of
+from iotdb_cluster.requests.continuous.reach import reach_of
 from iotdb_cluster.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.requests.continuous.targets import SharedTarget
 from iotdb_cluster.requests.into.targets import target_patterns
@@ -146,6 +146,7 @@ class ContinuousQueryChanges:
             look_back=look_back,
             reads=tuple(patterns_of(statement.query)),
             writes=target_patterns(statement.query),
+            reach=reach_of(statement.query, self._node.precision),
         )
 
     async def _enter(self, step: ContinuousQueryStep) -> None:
@@ -159,6 +160,8 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
     for attempts_left in reversed(range(_ATTEMPTS)):
         await node.cluster.catch_up(deadline)
         state = node.cluster.ready_state()
+        if query.reach.max_gap:
+            state.require(Feature.WEIGHTED_QUERIES)
         state.continuous_queries.check_new(query)
         step: ContinuousQueryStep = RulesAdded((query,))
         if supports(state.format, Feature.QUERY_UPKEEP):
@@ -220,8 +223,6 @@ def _check_body(statement: CreateContinuousQuery) -> None:
     selected = [item.expression for item in query.items]
     if needs_all_rows(*selected, query.where, query.having):
         raise ExpressionRefused("CQ: Functions such as diff depend on other windows. Apply them to the results.")
-    if calls_of(query):
-        raise ExpressionRefused("CQ: Time-weighted aggregates depend on other windows. Use SELECT INTO.")
     if query.grouping is None and any(map(has_aggregate, selected)):
         raise ExpressionRefused("CQ: Aggregates need windows, such as GROUP BY(1h).")
     # The patterns are counted before they are made, because each path is combined with each one after FROM.

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from iotdb_cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
-from iotdb_cluster.controllers.retention.pending_windows import statement_of
+from iotdb_cluster.controllers.retention.pending_windows import first_needed, statement_of
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.sql.names import current_path_text
@@ -35,18 +35,19 @@ def short_ttl_warnings(node: NodeParts, databases: Iterable[str], query_name: st
                     f"their TTL is {duration_in_words(ttl // precision.per_ms)}, and they wait for at most "
                     f"{duration_in_words(1_000 * max_wait_s)} more (ttl_max_wait_s). Set a longer TTL, or compute "
                     "these windows from the results of shorter ones"
+                    + (". A shorter 'max_gap' needs fewer points, too" if query.reach.max_gap else "")
                 )
     return warnings
 
 
 def _longest_need(query: ContinuousQuery, precision: Precision, now: int) -> int:
-    """How old the first point of one of the next windows is when that window becomes due."""
+    """How old the first point is that one of the next windows needs, when that window becomes due."""
     schedule = statement_of(query, precision).schedule
     first = schedule.window_at(now)
     needs = [0]
     for window in range(first, first + _WINDOWS_COMPARED):
         try:
-            needs.append(schedule.due_at(window) - schedule.start_of(window))
+            needs.append(schedule.due_at(window) - first_needed(query, schedule, window))
         except OverflowError:  # The calendar ends with the year 9999.
             break
     return max(needs)

@@ -9,7 +9,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.query.plan import scope_binder
-from iotdb_cluster.requests.continuous import parts, reads
+from iotdb_cluster.requests.continuous import guarded_expiry, parts, reads
 from tests.nodes.asking import becomes, rows
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of
@@ -363,7 +363,8 @@ def test_a_query_without_series_says_so_until_they_come(db):
     wait_for(lambda: rows(db, "SHOW CQS")[0][LAST_ERROR] is None, "no warning")
 
 
-def test_a_window_that_never_fits_into_its_ttl_gives_a_warning(db):
+def test_a_window_that_never_fits_into_its_ttl_gives_a_warning(db, monkeypatch):
+    monkeypatch.setattr(guarded_expiry, "REPORT_WAIT_MS", 0)  # SET TTL would wait for the open month in vain.
     run(db, "CREATE DATABASE root.raw", "SET TTL TO root.raw 14d")
     run(db, "CREATE CQ days BEGIN SELECT sum(s) INTO root.days.d(s) FROM root.raw.d GROUP BY(1d) END")
     assert not db.warning
@@ -376,6 +377,8 @@ def test_a_window_that_never_fits_into_its_ttl_gives_a_warning(db):
     assert "will lose results" not in (db.warning or "")
     run(db, "SET TTL TO root.raw.other 1h")
     assert "will lose results" not in (db.warning or "")
+    run(db, "CREATE CQ c BEGIN SELECT increase(s, 'max_gap'='40d') INTO root.c.d(s) FROM root.raw.d GROUP BY(1d) END")
+    assert "for up to 41 days" in db.warning
 
 
 # -- odd series, FILL, tags and owners

@@ -7,6 +7,7 @@ from typing import Any
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.settings import Settings
+from tests.random_sql.weighted_oracle import Stretch, WeightedCall
 from tests.sim.cluster.moving_scene import MovingScene
 
 FINE_MS, COARSE_MS = 10_000, 60_000
@@ -54,6 +55,14 @@ class QueryScene(MovingScene):
         for time, value in self.written[device].items():
             found[time - time % window_ms] += value
         return dict(found)
+
+    def weighted(self, device: str, window_ms: int, call: WeightedCall) -> dict[int, float]:
+        """As `sums`, for a time-weighted aggregate. It has the windows that have ended."""
+        points = sorted(self.written[device].items())
+        first = points[0][0] if points else self.now
+        starts = range(first - first % window_ms, self.now - window_ms + 1, window_ms)
+        found = {start: call.result(points, Stretch.half_open(start, start + window_ms)) for start in starts}
+        return {start: result for start, result in found.items() if result is not None}
 
     def expire_before(self, path: str, time: int) -> None:
         self.sql(f"SET TTL TO {path} {self.now - time}")
