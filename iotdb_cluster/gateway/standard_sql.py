@@ -130,8 +130,7 @@ def _started(client: ArrowClient, body: Mapping[str, Any]) -> tuple[pa.Schema, B
     parameters = field_of(body, "parameters", list, [])
     if len(parameters) > PARAMETERS_MAX_COUNT or any(isinstance(value, list | dict) for value in parameters):
         raise MalformedInput(f"parameters are at most {PARAMETERS_MAX_COUNT} strings, numbers, booleans or nulls")
-    texts = [value if value is None or isinstance(value, str) else json.dumps(value) for value in parameters]
-    return client.query(field_of(body, "sql", str), texts)
+    return client.query(field_of(body, "sql", str), parameters)
 
 
 def _streamed(call: Call, write: Writer) -> Generator[bytes, None, None]:

@@ -13,7 +13,7 @@ from iotdb_cluster.standard_sql.catalog.names import INFORMATION_SCHEMA, PG_CATA
 from iotdb_cluster.standard_sql.catalog.relation import Relation
 from iotdb_cluster.standard_sql.engine import Engine
 from iotdb_cluster.standard_sql.engine.relations import cte_of
-from iotdb_cluster.standard_sql.engine.templates import cast, function_name, rewritten
+from iotdb_cluster.standard_sql.engine.templates import cast, filled, function_name, rewritten
 
 _BYTE_ORDER_COLLATIONS = ("default", "c", "posix")
 
@@ -39,11 +39,21 @@ class Catalog:
     def _rewritten_node(self, node: exp.Expr) -> exp.Expr:
         if isinstance(node, exp.Cast):
             return rewritten_cast(node, self._context)
+        if _is_function_as_oid(node):
+            return filled("(SELECT pg_oid FROM pg_proc AS functions(pg_oid, pg_name) WHERE pg_name = _0)", node)
         if isinstance(node, exp.Collate) and node.expression.name.lower() in _BYTE_ORDER_COLLATIONS:
             return exp.paren(node.this, copy=False)
         if function_name(node) == "pg_get_keywords" and isinstance(node.parent, exp.Table):
             return exp.to_identifier(pg_catalog.KEYWORD_TABLE)
         return rewritten_call(node, self._context)
+
+
+def _is_function_as_oid(node: exp.Expr) -> bool:
+    """True for `typreceive` in `typreceive != 0` and in `pg_proc.oid = typreceive`."""
+    if not isinstance(node, exp.Column) or node.name not in pg_catalog.FUNCTION_COLUMNS:
+        return False
+    sides = node.parent.iter_expressions() if isinstance(node.parent, exp.EQ | exp.NEQ) else ()
+    return any(each.is_number or each.name == "oid" for each in sides)
 
 
 def _relation_named(schema: str | None, name: str) -> Relation | None:

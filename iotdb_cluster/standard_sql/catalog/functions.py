@@ -35,6 +35,7 @@ _TEMPLATES = {
     "current_version": f"'PostgreSQL 14.0 (iotdb-cluster {VERSION})'",
     "pg_encoding_to_char": "'UTF8'",
     "pg_client_encoding": "'UTF8'",
+    "pg_stat_get_numscans": "CAST(0 AS BIGINT)",
     "pg_backend_pid": "0",
     "pg_my_temp_schema": "0",
     "pg_is_in_recovery": "false",

@@ -15,7 +15,7 @@ from iotdb_cluster.standard_sql.catalog.names import (
     quoted_name,
 )
 from iotdb_cluster.standard_sql.catalog.relation import INTEGER, INTEGERS, TEXT, TEXTS, Relation, Row, one_row
-from iotdb_cluster.standard_sql.pg_types import TYPES, pg_type_of
+from iotdb_cluster.standard_sql.pg_types import TYPES, PgType, pg_type_of
 
 RELATION_NAMES = "pg_relation_names"
 """Our own table for casts to `regclass`: each way to name a table, with its oid and its shortest name.
@@ -24,11 +24,15 @@ A lookup in it contains an expression of the user. The prefix of its columns kee
 """
 KEYWORD_TABLE = "pg_keywords"
 """Our own table for the function `pg_get_keywords`."""
+FUNCTION_COLUMNS = ("typreceive", "typsend")
+"""These columns of `pg_type` are shown as the name of a function, and compared as its oid."""
 
 _HEAP_OID = 2
 _UTF8 = 6
 _DEFAULT_TABLESPACE_OID = 1663
-_RECEIVE_OID, _ARRAY_RECEIVE_OID = 1, 2400
+_UNKNOWN_TYPE_OID = 705
+_UNDERSCORED_TYPES = ("date", "time", "timestamp", "timestamptz", "interval", "numeric", "json")
+"""The names of their functions have an underscore, as in `date_recv` beside `int4recv`."""
 
 
 def _namespaces(context: Context) -> Iterator[Row]:
@@ -75,14 +79,25 @@ def _types(context: Context) -> Iterator[Row]:
             "typcategory": kind.category,
             "typarray": kind.array_oid,
             "typelem": kind.element.oid if kind.element else 0,
-            # Drivers recognize arrays by these two functions.
-            "typinput": "array_in" if kind.element else f"{kind.name}in",
-            "typreceive": _ARRAY_RECEIVE_OID if kind.element else _RECEIVE_OID,
+            # Drivers recognize arrays, and ADBC all types, by these functions.
+            "typinput": _function_of(kind, "in"),
+            "typreceive": _function_of(kind, "recv"),
+            "typsend": _function_of(kind, "send"),
         }
+    functions = {"typinput": "unknownin", "typreceive": "unknownrecv", "typsend": "unknownsend"}
+    numbers = {"oid": _UNKNOWN_TYPE_OID, "typlen": -2, "typarray": 0, "typelem": 0}
+    yield {"typname": "unknown", "typtype": "p", "typcategory": "X", **numbers, **functions}
 
 
-def _functions(context: Context) -> list[Row]:
-    return [{"oid": _RECEIVE_OID, "proname": "recv"}, {"oid": _ARRAY_RECEIVE_OID, "proname": "array_recv"}]
+def _function_of(kind: PgType, action: str) -> str:
+    if kind.element is not None:
+        return f"array_{action}"
+    return f"{kind.name}_{action}" if kind.name in _UNDERSCORED_TYPES else f"{kind.name}{action}"
+
+
+def _functions(context: Context) -> Iterator[Row]:
+    for name in dict.fromkeys(str(row[column]) for row in _types(context) for column in FUNCTION_COLUMNS):
+        yield {"oid": oid_of(PG_CATALOG, name), "proname": name}
 
 
 def _databases(context: Context) -> Iterator[Row]:
@@ -195,7 +210,8 @@ RELATIONS = {
         typelem=INTEGER,
         typarray=INTEGER,
         typinput=TEXT,
-        typreceive=INTEGER,
+        typreceive=TEXT,
+        typsend=TEXT,
         typnotnull=False,
         typbasetype=0,
         typtypmod=-1,

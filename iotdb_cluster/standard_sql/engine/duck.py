@@ -11,6 +11,7 @@ from duckdb.sqltypes import DuckDBPyType
 
 from iotdb_cluster.standard_sql.engine.meanings.translation import MACROS
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
+from iotdb_cluster.standard_sql.engine.zones import duckdb_zone
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 
 _MEANINGS = """
@@ -126,7 +127,7 @@ class Duck:
     def cursor(self, time_zone: str) -> duckdb.DuckDBPyConnection:
         """A cursor for one statement. The sources that are registered in it end with it."""
         cursor = self._connection.cursor()
-        cursor.execute(f"SET TimeZone = {duckdb.ConstantExpression(time_zone)}")
+        cursor.execute(f"SET TimeZone = {duckdb.ConstantExpression(duckdb_zone(time_zone))}")
         return cursor
 
     def has_spilled(self) -> bool:

@@ -13,6 +13,7 @@ import pyarrow as pa
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.standard_sql.pg_types import BOOL, INT4, INT8, NUMERIC
 from iotdb_cluster.standard_sql.protocol.channel import Channel, Message
 from iotdb_cluster.standard_sql.protocol.messages import (
     CLEAR_TEXT_PASSWORD,
@@ -32,6 +33,15 @@ LOGIN_TIMEOUT_S = 60.0
 """The first login waits until the process behind the port has started."""
 MESSAGE_MAX_BYTES = 64 << 20
 LOOK_S = 0.25
+
+
+def _oid_of(value: str | float | None) -> int:
+    """0 leaves the type to the place of the parameter."""
+    if isinstance(value, bool):
+        return BOOL.oid
+    if isinstance(value, int) and abs(value) < 2**63:
+        return INT4.oid if abs(value) < 2**31 else INT8.oid
+    return NUMERIC.oid if isinstance(value, int | float) else 0
 
 
 class ArrowClient:
@@ -67,15 +77,21 @@ class ArrowClient:
                 if message.kind == FromServer.AUTHENTICATION and message.body.int32() == CLEAR_TEXT_PASSWORD:
                     self._channel.send(FromClient.PASSWORD, string(password))
 
-    def query(self, sql: str, parameters: Sequence[str | None] = ()) -> tuple[pa.Schema, Iterator[pa.RecordBatch]]:
-        """`parameters` are the values of `$1`, `$2`, ... as text. A statement that is no query has no columns."""
+    def query(
+        self, sql: str, parameters: Sequence[str | float | None] = ()
+    ) -> tuple[pa.Schema, Iterator[pa.RecordBatch]]:
+        """`parameters` are the values of `$1`, `$2`, ... Each has the type that it would have as a constant.
+
+        A statement that is no query has no columns.
+        """
         if "\0" in sql:
             raise PgError(SqlState.CHARACTER_NOT_IN_REPERTOIRE, "the statement has a zero byte")
         unnamed, none = string(""), struct.pack("!H", 0)
-        encoded = [None if value is None else value.encode(errors="replace") for value in parameters]
+        encoded = [None if value is None else str(value).encode(errors="replace") for value in parameters]
+        types = struct.pack(f"!H{len(parameters)}I", len(parameters), *map(_oid_of, parameters))
         values = b"".join(int32(-1) if value is None else int32(len(value)) + value for value in encoded)
         with self._as_pg_errors():
-            self._channel.send(FromClient.PARSE, unnamed + string(sql) + none)
+            self._channel.send(FromClient.PARSE, unnamed + string(sql) + types)
             self._channel.send(FromClient.BIND, 2 * unnamed + none + struct.pack("!H", len(encoded)) + values + none)
             self._channel.send(FromClient.DESCRIBE, b"P" + unnamed)
             self._channel.send(FromClient.EXECUTE, unnamed + int32(0))

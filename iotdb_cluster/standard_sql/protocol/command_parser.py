@@ -81,8 +81,8 @@ class _Parser:
             case "unlisten":
                 self._take()
                 return commands.NoEffect("UNLISTEN")
-        if keyword == "copy" and self._copies_out():
-            raise _unsupported("COPY TO", "run the query itself, for example with psql --csv")
+            case "copy":
+                return self._copy()
         if keyword in _UNSUPPORTED:
             raise _unsupported(keyword.upper(), _UNSUPPORTED[keyword])
         return None
@@ -155,8 +155,47 @@ class _Parser:
             raise _only_forward()
         return count
 
-    def _copies_out(self) -> bool:
-        return any(token.kind == Kind.WORD and token.value == "stdout" for token in self._tokens)
+    def _copy(self) -> Command | None:
+        """None for COPY FROM and for a file, which the engine refuses like any write."""
+        if self._is_next("("):
+            query = self._in_parentheses()
+        else:
+            start = self._peek()
+            end = self._take(Kind.WORD, Kind.QUOTED)
+            while self._accept("."):
+                end = self._take(Kind.WORD, Kind.QUOTED)
+            columns = self._in_parentheses() if self._is_next("(") else "*"
+            query = f"SELECT {columns}\nFROM {self._text[(start or end).start : end.end]}"
+        if not self._accept("to stdout"):
+            return None
+        return commands.CopyOut(self._parse_query(query), _copy_format(self._copy_options()))
+
+    def _in_parentheses(self) -> str:
+        opening, depth = self._take(), 1
+        while depth:
+            token = self._take()
+            depth += {"(": 1, ")": -1}.get(token.value, 0) if token.kind == Kind.SYMBOL else 0
+        return self._text[opening.end : token.start]
+
+    def _copy_options(self) -> dict[str, str]:
+        """Both `WITH (FORMAT csv, HEADER true)` and the older `WITH CSV HEADER`."""
+        self._accept("with")
+        is_list, options = self._accept("(") is not None, {}
+        while self._peek() is not None and not self._is_next(")"):
+            name = self._name()
+            self._accept("as")
+            if name in ("csv", "binary") and not is_list:
+                options["format"] = name
+            elif name not in ("format", "header", "delimiter", "null"):
+                raise _unsupported(f"the option {name.upper()} of COPY", "use FORMAT, HEADER, DELIMITER and NULL")
+            elif name == "header" and (not is_list or self._is_next(",") or self._is_next(")")):
+                options[name] = "true"
+            else:
+                options[name] = self._value()
+            self._accept(",")
+        if is_list:
+            self._expect(")")
+        return options
 
     def _name(self) -> str:
         return self._take(Kind.WORD, Kind.QUOTED).value
@@ -196,6 +235,21 @@ class _Parser:
         token = self._peek()
         place = "end of input" if token is None else f'or near "{self._text[token.start : token.end][:40]}"'
         return PgError(SqlState.SYNTAX_ERROR, f"syntax error at {place}")
+
+
+def _copy_format(options: dict[str, str]) -> commands.CopyFormat:
+    name, header = options.get("format", "text").lower(), options.get("header", "false").lower()
+    delimiter = options.get("delimiter", "," if name == "csv" else "\t")
+    null = options.get("null", "" if name == "csv" else "\\N")
+    if name not in ("text", "csv", "binary"):
+        raise _unsupported(f'the format "{name[:40]}" of COPY', "use text, csv or binary")
+    if name == "binary" and len(options) > 1:
+        raise _unsupported("a binary COPY with further options", "leave them out")
+    if header not in ("true", "on", "1", "false", "off", "0"):
+        raise _unsupported(f"HEADER {header[:40]}", "use true or false")
+    if len(delimiter) != 1 or not delimiter.isascii() or delimiter.isalnum() or delimiter in f'\r\n\\".{null}':
+        raise _unsupported(f'the delimiter "{delimiter[:40]}"', "use one sign, such as a comma, a semicolon or a tab")
+    return commands.CopyFormat(name, delimiter, null, has_header=header in ("true", "on", "1"))
 
 
 def _unsupported(what: str, remedy: str) -> PgError:

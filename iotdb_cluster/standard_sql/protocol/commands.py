@@ -93,6 +93,21 @@ class Fetch:
 
 
 @dataclass(frozen=True, slots=True)
+class CopyFormat:
+    name: str
+    """`text`, `csv` or `binary`."""
+    delimiter: str
+    null: str
+    has_header: bool
+
+
+@dataclass(frozen=True, slots=True)
+class CopyOut:
+    query: Query
+    format: CopyFormat
+
+
+@dataclass(frozen=True, slots=True)
 class NoEffect:
     """Connection pools send these to undo things that this port does not have."""
 
@@ -100,5 +115,5 @@ class NoEffect:
 
 
 Transactional = Begin | SetTransaction | Commit | Rollback | Savepoint | Release | RollbackTo
-Command = Transactional | Set | Reset | Show | Close | Deallocate | DiscardAll | Declare | Fetch | NoEffect
+Command = Transactional | Set | Reset | Show | Close | Deallocate | DiscardAll | Declare | Fetch | CopyOut | NoEffect
 Statement = Query | Command

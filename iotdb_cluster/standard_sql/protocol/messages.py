@@ -35,6 +35,8 @@ class FromServer(bytes, Enum):
     CLOSE_COMPLETE = b"3"
     COMMAND_COMPLETE = b"C"
     COPY_DATA = b"d"
+    COPY_DONE = b"c"
+    COPY_OUT = b"H"
     DATA_ROW = b"D"
     EMPTY_QUERY = b"I"
     ERROR = b"E"

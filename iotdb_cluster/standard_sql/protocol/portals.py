@@ -24,7 +24,7 @@ class RowStream:
         self.close = close
         self._batches = batches
         self._rest: pa.RecordBatch | None = None
-        self._failure: PgError | None = None
+        self._failure: Exception | None = None
 
     @classmethod
     def of(cls, table: pa.Table) -> "RowStream":
@@ -49,7 +49,7 @@ class RowStream:
             raise self._failure
         try:
             return next(self._batches, None)
-        except PgError as error:
+        except Exception as error:
             self._failure = error
             raise
 

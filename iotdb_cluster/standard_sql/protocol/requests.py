@@ -2,7 +2,7 @@
 
 import struct
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import pyarrow as pa
 import structlog
@@ -13,9 +13,10 @@ from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import TEXT, TYPES, pg_type_of
 from iotdb_cluster.standard_sql.protocol import commands
 from iotdb_cluster.standard_sql.protocol.channel import Channel, Message
+from iotdb_cluster.standard_sql.protocol.copy_out import copy_messages, copy_response
 from iotdb_cluster.standard_sql.protocol.messages import Body, FromClient, FromServer, error_body, string
 from iotdb_cluster.standard_sql.protocol.parameters import parameter_of
-from iotdb_cluster.standard_sql.protocol.portals import UNNAMED, Portal, Prepared, formats_for
+from iotdb_cluster.standard_sql.protocol.portals import UNNAMED, Portal, Prepared, RowStream, formats_for
 from iotdb_cluster.standard_sql.protocol.rows import data_rows, row_description
 from iotdb_cluster.standard_sql.protocol.session import SqlSession, query_in
 from iotdb_cluster.standard_sql.protocol.tokens import split_statements
@@ -223,9 +224,11 @@ class RequestLoop:
         """Send the next rows of a portal, and then either its tag or the note that more may follow."""
         tag, rows = self._session.start(portal)
         count = 0
-        if rows is not None:
+        if rows is not None and isinstance(statement := portal.prepared.statement, commands.CopyOut):
+            count, max_rows = self._send_copy(rows, statement.format), None
+        elif rows is not None:
             formats = formats_for(portal.are_binary, len(rows.schema))
-            for batch in rows.take(max_rows):
+            for batch in _parts_of(rows.take(max_rows)):
                 self._send_batch(batch, formats)
                 count += len(batch)
         if count == max_rows:
@@ -233,15 +236,37 @@ class RequestLoop:
         else:
             self._channel.send(FromServer.COMMAND_COMPLETE, string(tag.format(count)))
 
+    def _send_copy(self, rows: RowStream, form: commands.CopyFormat) -> int:
+        """Returns the number of rows."""
+        if self._sends_arrow:
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, "COPY is not supported over HTTP: send Accept: text/csv")
+        count = 0
+
+        def counted() -> Iterator[pa.RecordBatch]:
+            nonlocal count
+            for batch in _parts_of(rows.take(None)):
+                count += len(batch)
+                yield batch
+
+        self._channel.send(FromServer.COPY_OUT, copy_response(len(rows.schema), form))
+        for messages in copy_messages(rows.schema, counted(), form, self._session.variables["timezone"]):
+            self._channel.send_bytes(messages)
+        self._channel.send(FromServer.COPY_DONE)
+        return count
+
     def _send_batch(self, batch: pa.RecordBatch, are_binary: Sequence[bool]) -> None:
-        if len(batch) > 1 and batch.nbytes > ENCODED_MAX_BYTES:
-            half = len(batch) // 2
-            self._send_batch(batch.slice(0, half), are_binary)
-            self._send_batch(batch.slice(half), are_binary)
-        elif self._sends_arrow:
+        if self._sends_arrow:
             self._channel.send(FromServer.COPY_DATA, batch.serialize().to_pybytes())
         else:
             self._channel.send_bytes(data_rows(batch, are_binary, self._session.variables["timezone"]))
+
+
+def _parts_of(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    for batch in batches:
+        if len(batch) > 1 and batch.nbytes > ENCODED_MAX_BYTES:
+            yield from _parts_of([batch.slice(0, len(batch) // 2), batch.slice(len(batch) // 2)])
+        else:
+            yield batch
 
 
 def _formats(body: Body) -> list[bool]:

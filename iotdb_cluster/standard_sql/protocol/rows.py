@@ -43,7 +43,9 @@ def row_description(schema: pa.Schema, are_binary: Sequence[bool]) -> bytes:
     return body
 
 
-def data_rows(batch: pa.RecordBatch, are_binary: Sequence[bool], time_zone: str) -> bytes:
+def data_rows(
+    batch: pa.RecordBatch, are_binary: Sequence[bool], time_zone: str, kind: FromServer = FromServer.DATA_ROW
+) -> bytes:
     """One whole message for each row."""
     sizes = np.full(len(batch), _ROW_HEAD_BYTES, np.int64)
     parts = []
@@ -52,7 +54,7 @@ def data_rows(batch: pa.RecordBatch, are_binary: Sequence[bool], time_zone: str)
         lengths = pc.binary_length(cells).fill_null(NULL_LENGTH).to_numpy()
         sizes += 4 + np.maximum(lengths, 0)
         parts += [_big_endian(lengths), cells.fill_null(b"")]
-    head = (FromServer.DATA_ROW.value, _big_endian(sizes.astype(np.int32)), struct.pack("!H", batch.num_columns))
+    head = (kind.value, _big_endian(sizes.astype(np.int32)), struct.pack("!H", batch.num_columns))
     rows = pc.binary_join_element_wise(*head, *parts, b"")
     # The values of a new array lie one after the other in its last buffer. Each row has one byte for its kind.
     joined: bytes = rows.buffers()[-1][: int(sizes.sum()) + len(batch)].to_pybytes()

@@ -69,6 +69,8 @@ class SqlSession:
 
     def columns_of(self, portal: Portal) -> pa.Schema | None:
         """A query starts for this, so that it is translated only once. A command must not run before its time."""
+        if isinstance(portal.prepared.statement, commands.CopyOut):
+            return None
         if portal.outcome is None and not isinstance(portal.prepared.statement, Query):
             return self.describe(portal.prepared)
         rows = self.start(portal).rows
@@ -122,6 +124,8 @@ class SqlSession:
                 if only_moves:
                     return Outcome(f"MOVE {sum(map(len, rows.take(count)))}")
                 return Outcome("FETCH {}", RowStream(rows.schema, rows.take(count)))
+            case commands.CopyOut(query):
+                return self._query(query, ())._replace(tag="COPY {}")
             case commands.Close(name):
                 self.portals.close_named(name)
                 return Outcome("CLOSE CURSOR" if name else "CLOSE CURSOR ALL")

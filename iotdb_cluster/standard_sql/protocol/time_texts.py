@@ -1,12 +1,12 @@
 """Dates, times and intervals as PostgreSQL writes them with the styles `ISO` and `postgres`."""
 
-from datetime import UTC, datetime, timedelta
-from zoneinfo import ZoneInfo
+from datetime import UTC, datetime, timedelta, tzinfo
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.standard_sql.engine.zones import zone_info
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 
 SECOND_US = 1_000_000
@@ -32,7 +32,7 @@ def timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
     finite = _finite(numbers, per_day=DAY_S * SECOND_US)
     if times.type.tz is None:
         return _with_infinities(_clock_texts(finite), numbers)
-    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, ZoneInfo(time_zone))
+    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, zone_info(time_zone))
     distinct, positions = np.unique(offsets_s, return_inverse=True)
     suffixes = pa.array(map(_offset_text, distinct.tolist()), pa.string()).take(positions)
     local = _clock_texts(pc.add(finite, offsets_s * SECOND_US))
@@ -89,7 +89,7 @@ def _without_trailing_zeros(texts: pa.Array) -> pa.Array:
     return pc.ascii_rtrim(pc.ascii_rtrim(texts, "0"), ".")
 
 
-def _offsets_s(seconds: np.ndarray, zone: ZoneInfo) -> np.ndarray:
+def _offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:
     """The zone's offset at each time. Only on a day with a clock change is it looked up for each of them."""
 
     def offset_s(second: int) -> int:

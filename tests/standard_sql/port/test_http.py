@@ -40,6 +40,12 @@ def test_json_has_the_columns_and_rounds_nothing(http):
     } == http.post(ROUTE, body, headers=ROOT | {"Time-Zone": "Europe/Berlin"}, database="works").json
 
 
+def test_a_json_number_stays_a_number(http):
+    sql = "SELECT count(*), max(temperature * $2), $3 FROM works.press WHERE strokes < $1"
+    assert [[14], [13.25], [True]] == http.post(ROUTE, {"sql": sql, "parameters": [6.4, 0.5, True]}).json["columns"]
+    assert "22P02" == http.post(ROUTE, {"sql": sql, "parameters": ["6.4", 0.5, True]}).json["sqlstate"]
+
+
 def test_a_result_that_fills_the_limit_is_not_cut(http):
     found = http.post(ROUTE, {"sql": "SELECT strokes FROM press", "row_limit": PRESS_ROWS}).json
     assert (PRESS_ROWS, False) == (len(found["columns"][0]), found["is_cut"])

@@ -22,7 +22,6 @@ def test_several_statements_in_one_message(connection):
     [
         ("INSERT INTO press VALUES (1)", "25006", "line protocol"),
         ("COPY press FROM STDIN", "25006", "only reads"),
-        ("COPY (SELECT 1) TO STDOUT", "0A000", "psql --csv"),
         ("SELECT 'a", "42601", "unterminated string"),
         ("SELECT * FROM nothing", "42P01", "nothing"),
         ("SET timzone = 'UTC'", "42704", "SHOW ALL"),

@@ -65,6 +65,17 @@ public class Postgres {
         }
     }
 
+    static void dates(Connection connection) throws SQLException {
+        PreparedStatement query = connection.prepareStatement(
+            "SELECT count(*) FROM press WHERE time >= ? AND time::date = ? AND time::timestamp > ?");
+        for (int run = 0; run < 7; run++) {
+            query.setDate(1, java.sql.Date.valueOf("2024-03-31"));
+            query.setDate(2, java.sql.Date.valueOf("2024-03-31"));
+            query.setTimestamp(3, Timestamp.valueOf("2024-03-31 05:30:00"));
+            check(List.of("498"), column(query.executeQuery(), "count"));
+        }
+    }
+
     static void pagesAndErrors(Connection connection) throws SQLException {
         connection.setAutoCommit(false);
         Statement statement = connection.createStatement();
@@ -81,12 +92,15 @@ public class Postgres {
     }
 
     public static void main(String[] arguments) throws SQLException {
+        // The driver sends the zone of the JVM at the login, also one without a name.
+        java.util.TimeZone.setDefault(java.util.TimeZone.getTimeZone("GMT+05:30"));
         String url = "jdbc:postgresql://127.0.0.1:" + arguments[0] + "/works";
         try (Connection connection = DriverManager.getConnection(url, "root", "root")) {
             check("works", connection.getSchema());
             check(Connection.TRANSACTION_READ_COMMITTED, connection.getTransactionIsolation());
             metadata(connection.getMetaData());
             parameters(connection);
+            dates(connection);
             pagesAndErrors(connection);
         }
         System.out.println("done");
