@@ -25,6 +25,10 @@ bind_address: ""
 # This node votes and stores data, but leads a group only when no other member can. For a small machine.
 avoid_leading: false
 
+# The name of what fails together with this node, such as a room or the host of several VMs. A new node takes
+# a place at which its groups span zones. Empty: local_ip.
+zone: ""
+
 # ---- The cluster. Use the same values on all of its nodes.
 
 # The first nodes, as ip:meta_port:data_port, separated by commas. Use the same list on all of them, and

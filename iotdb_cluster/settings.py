@@ -19,6 +19,7 @@ from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.zones import zone_fault
 
 T = TypeVar("T", int, bool, str)
 Check = Callable[[Any], str | None]
@@ -105,7 +106,7 @@ def _bindable(host: str) -> str | None:
     return None if host == "" else host_fault(host)
 
 
-def _zone(name: str) -> str | None:
+def _time_zone(name: str) -> str | None:
     try:
         normalised(name)
     except RequestError:
@@ -193,6 +194,12 @@ class Settings:
     avoid_leading: bool = ADDRESS.setting(
         False, "This node votes and stores data, but leads a group only when no other member can. For a small machine."
     )
+    zone: str = ADDRESS.setting(
+        "",
+        "The name of what fails together with this node, such as a room or the host of several VMs. A new node takes a "
+        "place at which its groups span zones. Empty: local_ip.",
+        zone_fault,
+    )
     seed_nodes: str = CLUSTER.setting(
         "127.0.0.1:9003:40010,127.0.0.1:9004:40011,127.0.0.1:9005:40012",
         "The first nodes, as ip:meta_port:data_port, separated by commas. Use the same list on all of them, and "
@@ -269,7 +276,7 @@ class Settings:
     query_memory_limit_mb: int = CLIENTS.setting(256, "A query that needs more memory fails.", SIZE_MB)
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
     session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)
-    time_zone: str = CLIENTS.setting("+08:00", "Time zone of a session that names none.", _zone)
+    time_zone: str = CLIENTS.setting("+08:00", "Time zone of a session that names none.", _time_zone)
     username: str = CLIENTS.setting("root", "The main account, which may do everything.", _not_empty)
     password: str = CLIENTS.setting(
         "root",
