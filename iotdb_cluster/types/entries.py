@@ -36,6 +36,8 @@ class EntryKind(IntEnum):
     """Meta log: a backup was made, or a step of a restore."""
     TERM_START = 26
     """The first entry of a term, in place of EMPTY_CONTENT. Body: a random number (`types/history.py`)."""
+    NODE_ZONE = 27
+    """Meta log: the setting `zone` of a node has changed."""
     CONTINUOUS_QUERY = 30
     """Meta log: a step of continuous queries."""
     SPREAD = 31
@@ -74,6 +76,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.PURGE: FORMAT_5,
     EntryKind.TERM_START: FORMAT_5,
     EntryKind.JOB: FORMAT_6,
+    EntryKind.NODE_ZONE: FORMAT_6,
     EntryKind.PIPE: FORMAT_6,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""

@@ -75,6 +75,8 @@ class Feature(Enum):
     WEIGHTED_QUERIES = FORMAT_6, "continuous queries with time-weighted aggregates"
 
     JOBS = FORMAT_6, "reports of jobs"
+
+    ZONES = FORMAT_6, "zones of nodes"
     PIPES = FORMAT_6, "pipes"
 
     RELUCTANT_NODES = FORMAT_6, "probes that tell the speed of a disk, and why a node should not lead"
