@@ -3,6 +3,7 @@
 import os
 import subprocess
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -10,12 +11,17 @@ from typing import NamedTuple
 
 from iotdb_cluster.types.child_environment import child_environment
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.report import ProcessReport
 from iotdb_cluster.types.sizes import MIB
 
 LOG_MAX_BYTES = 16 * MIB
 """A process overwrites a larger log when it starts."""
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 30.0
+
+FAILING_EXITS = 3
+FAILING_WINDOW_S = 600.0
+"""A process keeps failing if it has exited so often within this time."""
 
 
 class Launch(NamedTuple):
@@ -27,6 +33,38 @@ class Launch(NamedTuple):
     """The process inherits these."""
     inherited_names: Sequence[str] = ()
     """Variables of the node that the process needs, beyond those that every child inherits."""
+
+
+class _Exit(NamedTuple):
+    at_s: float
+    status: int
+    has_served: bool
+
+
+class ExitHistory:
+    """The recent exits of a process. One thread notes them, and any thread may read."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._exits: list[_Exit] = []
+        """Replaced, not changed."""
+
+    def note_exit(self, status: int, now_s: float, *, has_served: bool) -> None:
+        self._exits = [*self._recent(now_s), _Exit(now_s, status, has_served)]
+
+    def note_serving(self) -> None:
+        """The cause of failed starts is gone. Exits after a start still count, because the next one may follow."""
+        self._exits = [each for each in self._exits if each.has_served]
+
+    def failure(self, now_s: float) -> ProcessReport | None:
+        """None unless the process keeps failing."""
+        exits = self._recent(now_s)
+        if len(exits) < FAILING_EXITS:
+            return None
+        return ProcessReport(self._name, len(exits), exits[-1].status, exits[-1].has_served)
+
+    def _recent(self, now_s: float) -> list[_Exit]:
+        return [each for each in self._exits if now_s - each.at_s < FAILING_WINDOW_S]
 
 
 class Supervisor(ABC):
@@ -41,6 +79,12 @@ class Supervisor(ABC):
         self._end = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
         self._guard = threading.Lock()
+        self._history = ExitHistory(name)
+
+    @property
+    def failure(self) -> ProcessReport | None:
+        """None unless the process keeps failing."""
+        return self._history.failure(time.monotonic())
 
     def start(self, key: str) -> None:
         """Begin to supervise. With `key`, the process names the addresses of its clients to the node."""
@@ -102,9 +146,11 @@ class Supervisor(ABC):
         with process.stdin, process.stdout:
             line = process.stdout.readline().decode().strip()
             if line:
+                self._history.note_serving()
                 self._on_serving(line)
             status = process.wait()
         if not self._end.is_set():
+            self._history.note_exit(status, time.monotonic(), has_served=bool(line))
             self._on_exit(status, has_served=bool(line))
         return bool(line)
 

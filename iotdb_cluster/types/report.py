@@ -145,6 +145,20 @@ class PipeReport:
 
 
 @dataclass(frozen=True, slots=True)
+class ProcessReport:
+    """A process beside the node that keeps failing."""
+
+    name: str
+    """`gateway` or `standard_sql`."""
+    exits: int
+    """How often it has exited lately."""
+    exit_status: int
+    """That of its last exit; negative for a signal."""
+    has_served: bool
+    """False if it did not even start the last time."""
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
 
@@ -260,6 +274,13 @@ class Report:
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
     continuous_queries: tuple[QueryReport, ...] = ()
     jobs: tuple[JobReport, ...] = ()
+    zone: str | None = None
+    """The setting `zone`; None before 0.5."""
+    zones: dict[NodeId, str] = field(default_factory=dict)
+    """That setting of each member that has one, according to the meta log."""
+    successors: dict[NodeId, NodeId] = field(default_factory=dict)
+    """The members that are being replaced, each with its new node."""
+    failing_processes: tuple[ProcessReport, ...] = ()
     pipes: tuple[PipeReport, ...] = ()
 
     @property
