@@ -15,7 +15,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     StatusError,
 )
-from iotdb_cluster.types.old_wording import kind_by_wording
+from iotdb_cluster.types.old_wording import BEING_RESTORED, kind_by_wording
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
@@ -86,4 +86,10 @@ def had_no_effect(error: RequestError) -> bool:
 
 def is_transient(error: RequestError) -> bool:
     """True if the same call may succeed later, so the caller should try again."""
-    return error.code in _TRANSIENT
+    return error.code in _TRANSIENT or _is_restore_at_old_node(error)
+
+
+def _is_restore_at_old_node(error: RequestError) -> bool:
+    """Nodes before 0.5.0 refuse a write during a restore with the code of a wrong type."""
+    is_about_database = error.code == StatusCode.METADATA_ERROR and error.message.startswith("the database ")
+    return is_about_database and BEING_RESTORED in error.message

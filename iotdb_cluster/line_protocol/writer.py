@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 import numpy as np
 
@@ -19,12 +20,24 @@ _OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, 
 """Other errors may concern only one field."""
 
 
+class RefusedValue(NamedTuple):
+    """A single value that its series or its path does not take."""
+
+    line_number: int
+    rows: MixedRows
+    row: int
+    """Its position in `rows`, each of which has one value."""
+    error: RequestError
+
+
 @dataclass(slots=True)
 class Outcome:
     line_count: int = 0
     points: int = 0
     refused: dict[int, str] = field(default_factory=dict)
     """Why a line, or a field of it, can never be written, by line number."""
+    refused_values: list[RefusedValue] | None = None
+    """A caller that has other places for single values passes a list. They are then listed here, not in `refused`."""
 
 
 class LineWriter:
@@ -98,6 +111,8 @@ class LineWriter:
             head = batch.rows.devices[origins[row]]
             if is_taken and (device := self.paths.next_device(path, head, values.devices[row])):
                 moved[row] = device
+            elif outcome.refused_values is not None:
+                outcome.refused_values.append(RefusedValue(batch.line_numbers[origins[row]], values, row, error))
             else:
                 (only,) = filter(None, values.shapes[values.shape_of[row]])
                 add_reason(outcome.refused, batch.line_numbers[origins[row]], name_of(only.name), error.message)

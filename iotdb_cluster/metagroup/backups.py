@@ -7,11 +7,15 @@ statement finds it, and no client writes to it, until its last step.
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.metagroup.accounts import Accounts
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, read_all, text
 from iotdb_cluster.types.paths import is_prefix
+
+
+class RestoreUnfinished(ChangeRunning):
+    """A restore has claimed the path of a new database. The request had no effect, and may succeed later."""
 
 
 class BackupMade(NamedTuple):

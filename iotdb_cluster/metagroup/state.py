@@ -20,7 +20,15 @@ from iotdb_cluster.errors import (
     Unsupported,
 )
 from iotdb_cluster.metagroup.accounts import AccountChange, Accounts
-from iotdb_cluster.metagroup.backups import AccountsRestored, BackupMade, Backups, Restore, RestoreBegun, RestoreDone
+from iotdb_cluster.metagroup.backups import (
+    AccountsRestored,
+    BackupMade,
+    Backups,
+    Restore,
+    RestoreBegun,
+    RestoreDone,
+    RestoreUnfinished,
+)
 from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries, PlanOutdated
 from iotdb_cluster.metagroup.continuous_query_steps import (
@@ -521,7 +529,7 @@ class MetaState:
             return PathIllegal(f"a database is a path below root without wildcards, not {path!r}")
         restore = self.backups.unfinished_near(path)
         if restore is not None:
-            return MetadataRefused(
+            return RestoreUnfinished(
                 f"the database {restore.path} is being restored. Wait for that restore, repeat it if it was "
                 f"interrupted, or give it up with DROP DATABASE {restore.path}"
             )

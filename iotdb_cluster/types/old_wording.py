@@ -26,6 +26,15 @@ QUERY_TIMEOUT = "query_timeout_ms"
 QUERY_KILLED = "KILL QUERY stopped this query"
 """With code 400, this is the message of a query that somebody has stopped."""
 
+BEING_RESTORED = "is being restored. Wait for that restore"
+"""With code 303, this follows "the database PATH" in a node before 0.5.0. Later nodes send the code 201."""
+
+BELOW_SERIES = "lies below the series"
+"""With code 300, this stands between a new device and the series above it, which ends the message."""
+
+NEEDS_QUOTES = "is not a valid TEXT value"
+"""With code 400, this follows a string without quotes whose series is TEXT."""
+
 
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:
     """The kind of an error that came without one. None if its receiver need not tell it from others of its code."""
