@@ -14,7 +14,7 @@ from numpy.typing import ArrayLike
 
 from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
-from iotdb_cluster.client.failover import Address, parse_address
+from iotdb_cluster.client.failover import Address, parse_addresses
 from iotdb_cluster.client.job_calls import report_job
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.client.logins import Account, Login, Logins
@@ -73,7 +73,7 @@ class ServerProperties:
 class Session:
     """Reads and writes through any node of a cluster. A context manager, for one thread at a time.
 
-    - `nodes` are `host:client_port`. If one fails, the session continues at the next one.
+    - `nodes` are `host:client_port`, in a list or between commas. If one fails, the session continues at the next one.
     - `timeout_ms` limits each call, including its retries. A call that had no effect is retried.
     - `repeatable`: also retry a write that may have had an effect, instead of raising `OutcomeUnknown`. This is only
       safe if nobody else writes to the same series: the retry could overwrite a newer value with the old one.
@@ -109,7 +109,7 @@ class Session:
         key_file: File | None = None,
     ) -> None:
         given = [nodes] if isinstance(nodes, str) else nodes
-        addresses = [parse_address(node) if isinstance(node, str) else node for node in given]
+        addresses = [each for node in given for each in (parse_addresses([node]) if isinstance(node, str) else [node])]
         self._account = Account(user, password, time_zone or local_time_zone(), _dialect_of(dialect, todays_sql))
         mode = None
         if tls is not None:

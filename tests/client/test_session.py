@@ -417,3 +417,11 @@ def test_a_frame_whose_index_only_counts_has_no_times(one: Opened) -> None:
     assert 2 == session.insert_tablet("root.a.d", frame.set_axis([1_700_000_000_000, 1_700_000_001_000]))
     assert 2 == session.insert_tablet("root.a.d", frame.assign(time=[1, 2]))
     assert 2 == session.insert_tablet("root.a.d", frame.assign(at=[1, 2]), time="at")
+
+
+def test_nodes_may_stand_between_commas_as_on_the_command_line() -> None:
+    with client_ports(2) as (_, (gone, there)):
+        addresses = ", ".join(f"{server.address[0]}:{server.address[1]}" for server in (gone, there))
+        gone.close()
+        with Session(addresses) as session:
+            assert there.address == session.node
