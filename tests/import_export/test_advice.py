@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 
 from iotdb_cluster.cli import import_command
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.precision import Precision
 from tests.import_export.rig import PREFIX, SAMPLES, Store, imported, ms, steps
 from tests.import_export.test_samples import AUTUMN, RIGHT, THREE, TWO
 
@@ -67,6 +68,9 @@ REFUSED_TEXTS = {
     "too few names": (
         f"time,x\n{A},1,2\n{B},3,4\n", "", "above line 2; line 1 has 2 cells. Pass them as (--names)", "time,x,y",
         TWO, {"x": [1, 3], "y": [2, 4]}),
+    "names between semicolons above too many values between blanks": (
+        f"MONITOR\n\nDate(yyyy/MM/dd); Time(hh:mm); Flow;\n\n{A} 49 0\n{B} 48 1\n", "", NAMES.format(4, 5),
+        "date,time,flow,state", TWO, {"flow": [49, 48], "state": [0, 1]}),
     "a time column for each series": (
         f"Time,a,Time,b\n{A},1,{B},2\n", "", r"pass (--time-column \d), and --skip-column",
         "--skip-column 3 --skip-column b", TWO[:1], {"a": [1]}),
@@ -123,6 +127,20 @@ def test_the_advice_for_a_kind_of_file_leads_to_its_points(follow, tmp_path, kin
     (tmp_path / "some.txt").write_text(text)
     store = follow(tmp_path / "some.txt", options, refusal, own_part)
     assert (times, values) == (store.times, store.values)
+
+
+@pytest.mark.parametrize(("digits", "unit"), [("100750", "us"), ("100250001", "ns")])
+def test_times_that_differ_below_the_unit_of_the_cluster_name_the_setting(read, digits, unit):
+    text = f"time,tag,x\n{A}:00.100250Z,a,1\n{A}:00.{digits}Z,a,2\n{A}:00.100250Z,b,3\n"
+    with pytest.raises(ValueRefused, match=rf"differ only below the millisecond.* timestamp_precision: {unit}\."):
+        read(text, device_columns=["tag"])
+    store = read(text, device_columns=["tag"], store=Store(precision=Precision(unit)))
+    assert {"a.x": [1, 2], "b.x": [3]} == store.values
+
+
+def test_rows_with_equal_fine_times_do_not_get_that_advice(read):
+    with pytest.raises(ValueRefused, match="If a column names the device"):
+        read(f"time,x\n{A}:00.100250Z,1\n{A}:00.100250Z,2\n")
 
 
 def test_each_sample_has_a_test():

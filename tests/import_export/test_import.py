@@ -67,6 +67,23 @@ def test_the_table_of_a_factory_as_excel_writes_it(run: Run) -> None:
     assert {"DOUBLE", "TEXT"} == set(types(run, "root.werk").values())
 
 
+def test_an_export_of_iotdb_arrives_whole_and_so_does_our_export_of_it(run: Run) -> None:
+    Path("dump0_0.csv").write_text(
+        "Time,root.moved.d.day,root.moved.d.raw,root.moved.d.n,root.moved.d.note\n"
+        '1700000000000,,0x0aff,NaN,""\n'
+        '1700000001000,2024-02-29,,1.5,"{"a":"b\\nc"\\,"n":1}"\n'
+    )
+    assert "form iotdb" in run("import", "dump0_0.csv").output
+    (counts,) = rows(run, "SELECT count(day), count(raw), count(n), count(note) FROM root.moved.d")
+    assert [1, 1, 2, 2] == list(counts.values())
+    notes = [row["root.moved.d.note"] for row in rows(run, "SELECT note FROM root.moved.d")]
+    assert ["", '{"a":"b\nc","n":1}'] == notes
+    assert 0 == run("export", "root.moved", "ours.csv", "--typed-header", "--dialect", "current").exit_code
+    written = Path("ours.csv").read_text()
+    assert ("(DATE)" in written, "(BLOB)" in written, "0x0aff" in written) == (True, True, True)
+    assert 0 == run("import", "ours.csv").exit_code
+
+
 def test_the_station_of_the_readme_gets_good_types_by_itself(run: Run) -> None:
     done = run("import", str(EXAMPLES / "sand_point.csv"))
     assert "94122 points\n" == done.stdout

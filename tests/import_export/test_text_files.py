@@ -135,6 +135,10 @@ def test_backslashes_are_escapes_only_in_the_files_of_iotdb(read):
     assert ["a\\\\b"] == read(head + '1,"a\\\\b"\n', form="plain").values["x"]
 
 
+def test_the_rows_show_the_separator_if_the_names_have_another(read):
+    assert {"Flow": [49, 48]} == read(f"Date; Time; Flow;\n{A} 49\n{B} 48\n").values
+
+
 def test_a_heading_may_have_a_type_or_several_lines(read):
     store = read(f'time,x(FLOAT),y:INT32,z (bar),"flow\n[l/s]"\n{A},1,2,3,4\n')
     assert {"x": "FLOAT", "y": "INT32", "z (bar)": "DOUBLE", "flow [l/s]": "DOUBLE"} == store.types

@@ -151,6 +151,11 @@ def test_a_series_that_exists_keeps_its_type(read):
     assert {"x": [7], "y": ["5 s"], "z": [True]} == store.values
 
 
+def test_a_unit_may_stand_in_brackets(read):
+    store = read(table(a=["213.5(#/cm3)", "-2(#/cm3)"], b=["1.5 [°C]", "2 [°C]"], digits=["1.234(5)", "1.5(5)"]))
+    assert {"a": [213.5, -2], "b": [1.5, 2], "digits": ["1.234(5)", "1.5(5)"]} == store.values
+
+
 def test_different_units_are_never_dropped(read, tmp_path):
     text = table(x=["950 W", "1.5 kW", "7"])
     with pytest.raises(ValueRefused, match="line 2, column 'x': '950 W' is not of type DOUBLE"):

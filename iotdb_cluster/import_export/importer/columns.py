@@ -135,7 +135,11 @@ class Columns:
 
 def is_series_heading(heading: str) -> bool:
     """True for a whole path or a heading with a type. IoTDB's tools write such headings."""
-    return heading.startswith(WHOLE) or _TYPED.fullmatch(heading) is not None
+    return heading.startswith(WHOLE) or has_type(heading)
+
+
+def has_type(heading: str) -> bool:
+    return _TYPED.fullmatch(heading) is not None
 
 
 def _measured(layout: Layout, place: int, declared: str, prefix: str, *, has_device: bool) -> ValueColumn:

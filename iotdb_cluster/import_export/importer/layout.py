@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Self
 
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types import wording
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 STORED_AS = {**DataType.__members__, **{kind.name: kind.stored_as for kind in LogicalType}}
@@ -121,6 +122,11 @@ class Layout(ImportOptions):
     def of(cls, file: str, options: ImportOptions) -> Self:
         return cls(file=file, **{each.name: getattr(options, each.name) for each in fields(ImportOptions)})
 
+    @property
+    def has_quotes(self) -> bool:
+        """True if quotes keep a separator or a line break inside a cell."""
+        return self.form not in (TOOL, IOTDB)
+
     def place_of(self, name: str, option: str) -> int:
         """The position of a column that an option names; raises `ValueRefused`."""
         if name in self.headings:
@@ -164,9 +170,7 @@ def _not_a_type(part: str) -> ValueRefused:
     return ValueRefused(f"--types: '{shown(part)}' is not name=TYPE with a TYPE out of {', '.join(STORED_AS)}")
 
 
-def printable(text: str) -> str:
-    """Escape control characters and undecodable bytes, which a terminal must not get."""
-    return text if text.isprintable() else "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+printable = wording.printable
 
 
 def shown(text: str) -> str:

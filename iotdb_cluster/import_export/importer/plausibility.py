@@ -3,14 +3,19 @@
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta, tzinfo
 
+import numpy as np
+
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.import_export.importer.cells.times import UNITS
 from iotdb_cluster.import_export.importer.columns import WHOLE
 from iotdb_cluster.import_export.importer.layout import TOOL, ImportOptions, shown
 from iotdb_cluster.import_export.importer.overlaps import Repeats
+from iotdb_cluster.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.import_export.importer.survey import Survey
 from iotdb_cluster.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
+from iotdb_cluster.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import zone_of
 from iotdb_cluster.types.wording import plural
 
@@ -20,6 +25,8 @@ _COUNTER_YEARS = range(1969, 1973)
 """Row numbers and seconds since a start give these years."""
 _EXAMPLE_MAX_MS = 20_000
 """Larger numbers may be the days of a spreadsheet."""
+_EXAMPLE_ROWS_MAX = 10_000
+_UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond"}
 _ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
 """One zone for each common rule of setting the clocks back."""
 
@@ -64,6 +71,11 @@ def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Seque
         remedy = f"The clocks skip an hour there. If the logger has no summer time, pass --time-zone={winter}"
     elif suggestion:
         remedy = "To keep them apart, pass " + " ".join(f"--device-column '{shown(name)}'" for name in suggestion)
+    elif finer := _unit_that_keeps_apart(surveys, repeats):
+        remedy = (
+            f"Their times differ only below the {_UNIT_NAMES[reader.precision]}, which is the unit of this cluster. "
+            f"To keep them all, import the file into a new cluster with the setting timestamp_precision: {finer.value}"
+        )
     elif zone:
         remedy = f"Some clocks repeat an hour there. Pass the zone of the logger, such as --time-zone={zone}"
     else:
@@ -81,6 +93,31 @@ def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Seque
 def example_of(repeats: Repeats, survey: Survey) -> str:
     """A point that is overwritten."""
     return f"{path_text(repeats.series)} at {survey.reader.time_text(repeats.time)}"
+
+
+def _unit_that_keeps_apart(surveys: Sequence[Survey], repeats: Repeats) -> Precision | None:
+    """The coarsest unit in which the rows of the example have different times, if there is one."""
+    times_ns: list[int] = []
+    for reader in (survey.reader for survey in surveys):
+        own_keys = [
+            place
+            for place, key in enumerate(reader.keys)
+            if any(column.series_of(key) == repeats.series for column in reader.columns.measured)
+        ]
+        finest = time_reader(reader.layout, UTC, Precision.NS)
+        for rows in reader.rows(ignore_row):
+            places = rows.places[(rows.times == repeats.time) & np.isin(rows.keys, own_keys)]
+            if len(places):
+                cells = [each.take(places) for each in time_cells(reader.layout, rows.batch.columns)]
+                times, bad = finest.read_columns(cells)
+                times_ns += times[~bad].tolist()
+            if len(times_ns) > _EXAMPLE_ROWS_MAX:
+                break
+    # Only the part below the cluster's unit counts: two spellings of one time may have been read in different zones.
+    per_second = surveys[0].reader.precision.per_second
+    rests = [time % (10**9 // per_second) for time in times_ns]
+    finer = (unit for unit in (Precision.US, Precision.NS) if unit.per_second > per_second)
+    return next((unit for unit in finer if 1 < len(rests) == len(set(map(unit.from_ns, rests)))), None)
 
 
 def _offset_before_gap(time_s: int, survey: Survey) -> str:

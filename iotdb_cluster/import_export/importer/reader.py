@@ -11,14 +11,15 @@ from numpy.typing import NDArray
 from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.columns.frames import Mask
-from iotdb_cluster.columns.values import Times
+from iotdb_cluster.columns.values import DECIMALS, Times
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.import_export.binary_columns import from_digits
 from iotdb_cluster.import_export.guard import unguarded
 from iotdb_cluster.import_export.importer.cells.times import TimeReader, as_texts, not_a_time
 from iotdb_cluster.import_export.importer.cells.values import MARK, Reading, cast_each, kinds_of, mask_of, values_of
 from iotdb_cluster.import_export.importer.columns import Columns, Key, ValueColumn
-from iotdb_cluster.import_export.importer.layout import STORED_AS, TOOL, Layout, shown
+from iotdb_cluster.import_export.importer.layout import IOTDB, STORED_AS, TOOL, Layout, shown
+from iotdb_cluster.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
 from iotdb_cluster.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.import_export.tool_form import unquoted
@@ -200,14 +201,31 @@ class Reader:
             return pa.array(times, mask=bad | is_gap), bad & ~is_gap
         if stored is DataType.INT32 and (reading.type_name == "DATE" or pa.types.is_date(cells.type)):
             cells = pc.replace_substring_regex(cast_each(cells, pa.string())[0], r"^(\d{4})-(\d\d)-(\d\d)$", r"\1\2\3")
+        if reading.type_name == "DATE":
+            numbers, bad = values_of(cells, ARROW[stored], reading, no_value)
+            return numbers, bad | _are_no_dates(numbers)
         if cells.type != pa.string():
             return cast_each(cells, ARROW[stored])
         if stored is not DataType.TEXT:
-            return values_of(cells, ARROW[stored], reading, no_value)
+            values, bad = values_of(cells, ARROW[stored], reading, no_value)
+            if self.layout.form == IOTDB and stored in DECIMALS and NAN.lower() not in map(str.lower, no_value):
+                # IoTDB's tool leaves the cell of a gap empty, so this is a stored value.
+                values = pc.if_else(pc.equal(cells, NAN), pa.scalar(np.nan, values.type), values)
+            return values, bad
         if reading.type_name == "BLOB":
             return from_digits(cells)
         cells = unquoted(cells) if self.layout.form == TOOL else unguarded(cells) if self.layout.guard else cells
         return cells, np.zeros(len(cells), np.bool_)
+
+
+def _are_no_dates(numbers: pa.Array) -> Mask:
+    """A DATE is a number such as 20240229. A spreadsheet's 45351 is none, and neither is 20240230."""
+    years, rest = np.divmod(numbers.fill_null(19700101).to_numpy().astype(np.int64), 10_000)
+    months, days = np.divmod(rest, 100)
+    month = ((years - 1970) * 12 + months - 1).astype("datetime64[M]")
+    length = ((month + 1).astype("datetime64[D]") - month.astype("datetime64[D]")).astype(np.int64)
+    wrong: Mask = (years < 1) | (years > 9999) | (months < 1) | (months > 12) | (days < 1) | (days > length)
+    return wrong
 
 
 def _cell_text(cells: pa.Array, row: int) -> str:

@@ -69,8 +69,9 @@ _MINUS = "-−–"
 _UNIT = (
     r"\s(?:[°%‰$€£]|[^\W\d_])[^\s,;]{0,11}|[°%‰℃℉$€£µ][^\s,;]{0,5}"
     r"|[kmMGh]?(?:Wh|W|V|Hz|Pa|bar)|[kmc]m|kg|mA|ms|ppm|rpm|lx|dBm?"
+    r"|\s?[(\[](?=[^)\]]*[^\d.)\]])[^\s,;()\[\]]{1,12}[)\]]"
 )
-"""After a blank, any word. Without one only well-known units, because 12A and 3rd are names."""
+"""After a blank or in brackets, any word. Otherwise only well-known units, because 12A and 3rd are names."""
 _NUMBER = re.compile(
     rf"(?P<open>\()?(?P<sign>[{_MINUS}+])?(?P<money>[$€£¥])?(?(money) ?-?)"
     rf"(?P<digits>[.,]?[0-9](?:[0-9.,{_GROUPING}]*[0-9])?\.?)"

@@ -6,15 +6,20 @@ import io
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.csv
 
-from iotdb_cluster.import_export.importer.layout import TOOL, Layout, shown
+from iotdb_cluster.import_export.importer.layout import IOTDB, Layout, shown
 from iotdb_cluster.import_export.importer.sources.header import Header
+from iotdb_cluster.import_export.importer.sources.stray_quotes import StrayQuotes
 from iotdb_cluster.import_export.importer.sources.table import BadRow, Batch, ignore_row
 from iotdb_cluster.types.wording import counted
+
+if TYPE_CHECKING:
+    from _csv import Reader
 
 PIECE_BYTES = 2 * 1024 * 1024
 RECORD_MAX_BYTES = 16 * 1024 * 1024
@@ -35,7 +40,9 @@ class CsvTable:
         self._path = path
         self._header = header
         self._headings = layout.headings
-        self._has_quotes = layout.form != TOOL
+        self._layout = layout
+        self._has_quotes = layout.has_quotes
+        self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
         self._first_number = layout.data_line
 
     def is_filler(self, cells: Sequence[str]) -> bool:
@@ -76,7 +83,7 @@ class CsvTable:
 
     def _regular_columns(self, piece: bytes) -> list[pa.Array] | None:
         """The fast way to read a piece. None if one of its records is unusual."""
-        if self._header.is_padded and b' "' in piece:
+        if (self._header.is_padded and b' "' in piece) or self.stray_quotes.are_in(piece):
             return None
         names = [str(number) for number in range(len(self._headings))]
         try:
@@ -98,15 +105,16 @@ class CsvTable:
 
     def _records(self, piece: bytes, first_line: int, on_bad: BadRow) -> Iterator[tuple[int, list[str]]]:
         """Each good record with its first line. Separators may be added or missing after the last named column."""
-        reader = csv.reader(
-            io.StringIO(piece.decode("utf-8", "surrogateescape"), newline=""),
-            delimiter=self._header.separator,
-            quotechar='"' if self._has_quotes else None,
-            skipinitialspace=self._header.is_padded,
-        )
+        lines = list(io.StringIO(piece.decode("utf-8", "surrogateescape"), newline=""))
+        reader = self._reader_of(lines)
+        has_stray_quotes = self.stray_quotes.are_in(piece)
         width, line = len(self._headings), first_line
         for cells in reader:
-            if any(cell.strip() for cell in cells[width:]) or (cells and any(self._headings[len(cells) :])):
+            text = "".join(lines[line - first_line : reader.line_num]).rstrip("\r\n") if has_stray_quotes else ""
+            if text and (fault := self._fault_of_quotes(text)):
+                # The reader has dropped some of the quotes, so the row is given as the file has it.
+                on_bad(line, text.split(self._header.separator), fault)
+            elif any(cell.strip() for cell in cells[width:]) or (cells and any(self._headings[len(cells) :])):
                 on_bad(line, cells, f"{counted(len(cells), 'cell')}, but {counted(width, 'column')}")
             elif not _is_text("".join(cells)):
                 heading, cell = next(each for each in zip(self._headings, cells, strict=False) if not _is_text(each[1]))
@@ -114,6 +122,28 @@ class CsvTable:
             elif cells:
                 yield line, cells if len(cells) == width else [*cells, *[""] * width][:width]
             line = first_line + reader.line_num
+
+    def _reader_of(self, lines: Sequence[str]) -> "Reader":
+        return csv.reader(
+            lines,
+            delimiter=self._header.separator,
+            quotechar='"' if self._has_quotes else None,
+            skipinitialspace=self._header.is_padded,
+        )
+
+    def _fault_of_quotes(self, record: str) -> str:
+        """Empty if no cell has a stray quote. One in a skipped column is harmless, unless it has swallowed a line."""
+        for cell in self.stray_quotes.cells_in(record):
+            place = len(next(self._reader_of([record[: cell.start()] + "x"]))) - 1
+            skipped = [self._layout.place_of(name, "--skip-column") for name in self._layout.skip_columns]
+            if place in skipped and "\n" not in cell[0]:
+                continue
+            heading = self._headings[place] if place < len(self._headings) else ""
+            fault = f"column '{shown(heading) or place + 1}': {shown(cell[0])} does not end with its closing quote"
+            if not self._has_quotes:
+                return fault
+            return f"{fault}. Double each quote inside a string, or pass --form {IOTDB} for an export of IoTDB"
+        return ""
 
     def _end_of_records(self, data: bytes, *, is_last: bool) -> int:
         """Where the last whole record ends; 0 for none."""

@@ -84,6 +84,8 @@ def find_header(head: Sequence[str], layout: Layout) -> Header:
     guesses = [_guess(head, separator, layout) for separator in given or ("," if layout.form == TOOL else SEPARATORS)]
     if not given and all(len(header.headings) < 2 for _, header in guesses):
         guesses.append(_guess(head, " ", layout))
+    elif not given and _has_rows_with_blanks(head):
+        guesses = [_guess(head, " ", layout)]
     _, header = max(guesses, key=lambda guess: guess[0])
     if len(header.headings) < 2 and any(each.is_too_wide for _, each in guesses):
         raise ValueRefused(f"{layout.file}: has more than {COLUMNS_MAX:,} columns; divide it into several files")
@@ -102,9 +104,16 @@ def find_header(head: Sequence[str], layout: Layout) -> Header:
     return header
 
 
+def _has_rows_with_blanks(head: Sequence[str]) -> bool:
+    """True if only blanks separate the values of the rows, whatever separates the names above them."""
+    rows = [line for line in head if _DATA.match(line.lstrip())]
+    # A date and a time alone are two cells, too.
+    return bool(rows) and all(len(row.split()) > 2 and not set(row) & set(SEPARATORS) for row in rows)
+
+
 def _other_width(head: Sequence[str], header: Header, layout: Layout) -> str:
     """A remark for a file whose first line looks like names, but for another number of columns."""
-    above = list(_lines(head[: header.data_line - 1], header.separator, quotes=layout.form != TOOL))
+    above = list(_lines(head[: header.data_line - 1], header.separator, quotes=layout.has_quotes))
     if len(above) != 1 or len(above[0].cells) == len(header.headings):
         return ""
     return f"; line {above[0].number} has {counted(len(above[0].cells), 'cell')}"
@@ -124,7 +133,7 @@ def time_above(lines: Sequence[str]) -> str:
 def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[int, ...], Header]:
     """The header if this is the separator, and a score for that."""
     try:
-        lines = list(_lines(head, separator, quotes=layout.form != TOOL))
+        lines = list(_lines(head, separator, quotes=layout.has_quotes))
     except _TooWide:
         return (), Header(separator, is_too_wide=True)
     anchor, rows = _data_rows([line for line in lines if line.number > layout.header_line])
@@ -153,6 +162,8 @@ def _guess(head: Sequence[str], separator: str, layout: Layout) -> tuple[tuple[i
             break
         data_line = line.last_number + 1
     headings = [re.sub(r"^#\s+", "", names.cells[0]), *names.cells[1:]] if names else [""] * width
+    if separator == " ":
+        headings = [heading.rstrip(SEPARATORS) for heading in headings]
     fits = names is not None and len(_trimmed(headings)) <= (width or len(headings)) and len(headings) >= used
     if fits and width:
         headings = [*headings, *[""] * width][:width]

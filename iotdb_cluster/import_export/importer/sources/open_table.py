@@ -10,8 +10,9 @@ import pyarrow as pa
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.import_export.guard import unguarded
 from iotdb_cluster.import_export.importer.columns import is_series_heading
-from iotdb_cluster.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed
-from iotdb_cluster.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool, chunks_of
+from iotdb_cluster.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed, shown
+from iotdb_cluster.import_export.importer.sources import iotdb_export
+from iotdb_cluster.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
 from iotdb_cluster.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
 from iotdb_cluster.import_export.importer.sources.header import Header, find_header, time_above
 from iotdb_cluster.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
@@ -24,8 +25,6 @@ from iotdb_cluster.import_export.importer.time_columns import is_time_name
 CSV, JSON = "CSV", "JSON"
 HEAD_LINES = 400
 
-_IOTDB_HEADINGS = re.compile(r"Time,(?:Device,|root\.)")
-_IOTDB_ESCAPE = re.compile(rb'\\(?:([\\,])|"(?!,|\r?$))', re.MULTILINE)
 _LINE_PROTOCOL = re.compile(r'\s*(?:[^ \\{]|\\.)++ +(?:[^,= \\]|\\.)++=(?:"|[-+.\dtTfF][\w.+-]*(?:,|\s))')
 _BLANKS = re.compile(rb'("[^"\n]*")|(?<![^\n])[ \t]+|[ \t]+(?![^\r\n])|([ \t]+)')
 
@@ -58,13 +57,11 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
         path, declared = json_as_csv(path, "" if "zip" in source.archives else layout.member, layout, spool)
         head, layout.separator, layout.header_line, layout.guard = _head_of(path), ",", 1, False
     found(JSON if is_json else WORKBOOK if source.kind == WORKBOOK else CSV)
+    has_iotdb_headings = iotdb_export.begins_like_export(head)
     if layout.format.startswith(CSV):
-        layout.form = layout.form or (
-            IOTDB if head and _IOTDB_HEADINGS.match(head[0]) and _has_escapes(path) else PLAIN
-        )
-    if layout.form == IOTDB:
-        path = rewritten(path, spool, lambda lines: _IOTDB_ESCAPE.sub(lambda found: found[1] or b'""', lines))
-        head = _head_of(path)
+        layout.form = layout.form or (iotdb_export.form_of(path, layout) if has_iotdb_headings else PLAIN)
+        if layout.form == IOTDB:
+            return _iotdb_table(path, layout, spool, has_iotdb_headings=has_iotdb_headings)
     header = find_header(head, layout)
     if is_json:
         header = Header(",", 1, header.headings, 2, has_comments=False)
@@ -75,11 +72,35 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
             path, spool, lambda lines: _BLANKS.sub(lambda found: found[1] or b"\t" * bool(found[2]), lines)
         )
         header = replace(header, separator="\t", is_padded=False)
+    headings = _checked_headings(header, layout)
+    _name_columns(layout, (unguarded(headings) if layout.guard else headings).to_pylist())
+    rows = CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
+    if header.line and not layout.names and (stray := rows.stray_quotes.cells_in(head[header.line - 1])):
+        layout.notes.append(f"the heading {shown(stray[0][0])} has text after its closing quote; --names replaces it")
+    return rows
+
+
+def _iotdb_table(path: Path, layout: Layout, spool: Spool, *, has_iotdb_headings: bool) -> Table:
+    path = iotdb_export.with_masked_commas(path, spool)
+    head = _head_of(path)
+    if has_iotdb_headings and layout.header_line <= 1:
+        # Nothing is guessed. A DATE column would look like the time, and the rows above its first date like units.
+        names = [name.strip() for name in head[0].split(",")]
+        header = Header(",", 1, names, 2, above=frozenset({tuple(names)}))
+        layout.time_columns = layout.time_columns or ["#1"]
+    else:
+        header = find_header(head, layout)
+    layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line
+    layout.guard = False
+    _name_columns(layout, list(map(iotdb_export.content_of, _checked_headings(header, layout).to_pylist())))
+    return iotdb_export.IotdbTable(CsvTable(path, header, layout, {}, "line"), layout.headings)
+
+
+def _checked_headings(header: Header, layout: Layout) -> pa.Array:
     headings = pa.array([each.encode(errors="replace") for each in header.headings], pa.string())
     if headings.to_pylist() != list(header.headings):
-        raise ValueRefused(f"{source.name}, line {header.line}: is not UTF-8; pass its --encoding, such as cp1252")
-    _name_columns(layout, (unguarded(headings) if layout.guard else headings).to_pylist())
-    return CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
+        raise ValueRefused(f"{layout.file}, line {header.line}: is not UTF-8; pass its --encoding, such as cp1252")
+    return headings
 
 
 def _name_columns(layout: Layout, headings: list[str]) -> None:
@@ -133,16 +154,3 @@ def _is_line_protocol(head: list[str]) -> bool:
     lines = [line for line in head if line.strip() and not line.lstrip().startswith(("#", "CREATE DATABASE"))]
     found = [_LINE_PROTOCOL.match(line) is not None for line in lines[:50]]
     return any(found) and 2 * sum(found) >= len(found) and "=" in lines[0]
-
-
-def _has_escapes(path: Path) -> bool:
-    """True if a file has backslashes, and all of them can be escapes."""
-    has_some = False
-    with path.open("rb") as file:
-        for chunk in chunks_of(file):
-            lines = chunk + file.readline(RECORD_MAX_BYTES)
-            if b"\\" in lines:
-                if b"\\" in _IOTDB_ESCAPE.sub(b"", lines):
-                    return False
-                has_some = True
-    return has_some
