@@ -8,6 +8,7 @@ from dataclasses import fields
 import pytest
 
 from bench.page import PAGE, as_page
+from iotdb_cluster.gateway.series_metrics import _SeriesCollector
 from iotdb_cluster.settings import Settings
 from tests.project.generated import RARE_METRICS, commands, exposition, generated_files
 from tests.project.pages import INTERNALS, MANUAL, PROJECT, blocks_in
@@ -47,7 +48,9 @@ def test_the_reference_has_every_metric_that_a_node_reports_or_a_page_names(metr
     reported = {name for name in re.findall(r"(?m)^# TYPE (\w+)", metrics) if not name.endswith("_created")}
     named = {name for page in MANUAL for name in re.findall(r"`(iotdb_\w+)[`{]", page.read_text())}
     assert listed == reported | RARE_METRICS.keys()
-    assert set() == named - listed - {"iotdb_cluster"}
+    # The page on alarms is the reference of `/metrics/series`.
+    of_series = {metric.name for metric in _SeriesCollector([], {}).collect()}
+    assert set() == named - listed - of_series - {"iotdb_cluster"}
 
 
 @pytest.mark.parametrize("name", commands())
