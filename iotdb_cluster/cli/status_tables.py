@@ -14,6 +14,7 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.report import group_name
 from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.zones import zone_of
 
 DATABASES_SHOWN = 10
 COLOURS = {Severity.FAULT: "red", Severity.WARNING: "yellow"}
@@ -50,6 +51,8 @@ def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> No
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
     console.print(f"format {status.format}{': the upgrade is complete' if status.upgrade_complete else ''}")
+    if status.zone_verdict is not None:
+        console.print(status.zone_verdict, markup=False, soft_wrap=True)
     for node in status.nodes:
         if (days := node.certificate_expiry_days) is not None:
             text = f"the certificate of {address_text((node.ip, node.meta_port))} expires in {days:.0f} days"
@@ -65,6 +68,9 @@ def _nodes(status: ClusterStatus) -> Table:
     addresses = [f"{node.ip}:{node.meta_port}:{node.data_port}:{node.client_port or '?'}" for node in status.nodes]
     for name, cells in (("identifier", identifiers), ("ip:meta:data:client", addresses)):
         table.add_column(name, no_wrap=True, min_width=max(map(len, [name, *cells])))
+    has_zones = any(node.zone != zone_of("", node.ip) for node in status.nodes)
+    if has_zones:
+        table.add_column("zone", overflow="fold")
     table.add_column("state")
     table.add_column("release", no_wrap=True, min_width=len("release"))
     for name in ("table", "slots", "share"):
@@ -74,6 +80,7 @@ def _nodes(status: ClusterStatus) -> Table:
         table.add_row(
             identifier,
             address,
+            *([escape(node.zone)] if has_zones else []),
             _state(node),
             escape(node.release or "-"),
             "-" if node.table_version is None else str(node.table_version),

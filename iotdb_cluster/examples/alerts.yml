@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: "Start the node again. Of three nodes two must run, else nothing is written."
+          description: "The node or its gateway is down; 'iotdb-cluster status' says which. Of three nodes two must run, else nothing is written."
       # These two cover every problem that 'iotdb-cluster status' lists. Each gateway reports those of the whole cluster.
       - alert: ClusterFault
         expr: max by (job, kind, subject) (iotdb_problem{severity="fault"})

@@ -15,6 +15,7 @@ from iotdb_cluster.types.report import (
     DatabaseReport,
     ForeignCaller,
     MoveReport,
+    ProcessReport,
     QueryReport,
     Report,
     Sample,
@@ -25,6 +26,8 @@ from tests.project.pages import PROJECT
 MIB = 1 << 20
 THIRD = "node 127.0.0.1:9003"
 STRANGER = replace(NODES[2], identifier=77)
+NO_GATEWAY = ProcessReport("gateway", 14, 1, has_served=False)
+KILLED_SQL = ProcessReport("standard_sql", 3, -9, has_served=True)
 
 
 def problems(*reports):
@@ -80,6 +83,8 @@ def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
         (healthy(3, disk_free_bytes=100 * MIB, disk_reserve_bytes=100 * MIB), "disk_low", ["100 MB", "Make room"]),
         (healthy(3, disputed_groups=(2,)), "replica_disputed", ["left data 2", "Start the members", "--from-dir"]),
         (healthy(3, damaged_groups=(2,)), "file_damaged", ["data 2", "from another replica"]),
+        (healthy(3, failing_processes=(NO_GATEWAY,)), "process_failing", ["fails to start", "14 times", "http_port"]),
+        (healthy(3, failing_processes=(KILLED_SQL,)), "process_failing", ["signal 9", "log/standard_sql.log"]),
         (healthy(3, samples=certificate(29)), "certificate_expiring", ["in 29 days", "iotdb-cluster cert"]),
         (healthy(3, samples=certificate(-3)), "certificate_expired", ["3 days ago", "iotdb-cluster cert"]),
     ],
@@ -102,7 +107,7 @@ def test_a_damaged_file_without_another_replica_has_another_remedy():
 
 def test_a_silent_member():
     found = problems(healthy(1, silent_ms={2: 20, 3: 600_000}), healthy(2))
-    assert_only(found, "node_silent", THIRD, "10 min ago", "Start it again", "iotdb-cluster remove 127.0.0.1:9003")
+    assert_only(found, "node_silent", THIRD, "10 min ago", "Start it again", "iotdb-cluster replace 3")
 
 
 def test_a_silent_member_is_not_to_be_started_if_it_refuses_or_leaves_or_is_replaced():
@@ -111,6 +116,11 @@ def test_a_silent_member_is_not_to_be_started_if_it_refuses_or_leaves_or_is_repl
     assert_only(problems(healthy(1, states={3: "leaving"}), healthy(2)), "node_silent", THIRD, "being removed")
     found = problems(healthy(1, members=(*NODES, STRANGER)), healthy(2), healthy(3, node=STRANGER))
     assert_only(found, "node_silent", THIRD, "remove 127.0.0.1:9003 --identifier 3")
+    joining = healthy(1, members=(*NODES, STRANGER), states={77: "learner"})
+    assert (
+        "can be removed once the new one is added"
+        in problems(joining, healthy(2), healthy(3, node=STRANGER))[0].message
+    )
 
 
 def test_a_member_of_another_cluster_decides_nothing_even_if_its_log_is_longer():

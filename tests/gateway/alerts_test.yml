@@ -26,7 +26,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: a does not answer
-              description: Start the node again. Of three nodes two must run, else nothing is written.
+              description: The node or its gateway is down; 'iotdb-cluster status' says which. Of three nodes two must run, else nothing is written.
 
   - name: a fault that two gateways report is one alert, and ends with the fault
     interval: 1m

@@ -227,7 +227,7 @@ def test_a_second_cluster_that_has_grown_only_reports_the_problem_also_after_a_r
     added = scene.grow_second_cluster()
     scene.network.heal()
     scene.run_ms(LONG_MS)
-    assert ["called_by_other_cluster"] == list(problems(scene.first, added))
+    assert ["called_by_other_cluster", "zone_holds_all_replicas"] == list(problems(scene.first, added))
     assert ["node_of_other_cluster"] == list(problems(*scene.others))
     identifiers, _, statuses, *_ = scene.attempt("SHOW CLUSTER", scene.others[0]).columns
     assert [b"Unknown"] == statuses.values[identifiers.values == scene.lost.identifier].tolist()

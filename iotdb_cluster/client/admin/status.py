@@ -10,6 +10,8 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey, take_survey
+from iotdb_cluster.client.admin.health.zone_checks import survives_zone_loss, verdict
+from iotdb_cluster.client.admin.health.zone_verdict import zones_in
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
@@ -49,6 +51,8 @@ class NodeStatus:
     """The estimated size of all of its replicas."""
     share: float = 0.0
     """The part of all data of which it has a replica."""
+    zone: str = ""
+    """Its setting `zone`, or else its address."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +127,10 @@ class ClusterStatus:
     databases: dict[str, DatabaseReport] = field(default_factory=dict)
     problems: tuple[Problem, ...] = ()
     """Faults first, then warnings."""
+    survives_zone_loss: bool | None = None
+    """True if every group keeps a majority without any one zone, provided that all other nodes run."""
+    zone_verdict: str | None = None
+    """The same in words, with the zones."""
 
     @property
     def can_write(self) -> bool:
@@ -238,6 +246,8 @@ def status_of(survey: Survey) -> ClusterStatus:
         format_conflicts=survey.format_conflicts,
         databases=newest.databases,
         problems=find_problems(survey),
+        survives_zone_loss=survives_zone_loss(survey),
+        zone_verdict=verdict(survey),
     )
 
 
@@ -280,6 +290,7 @@ def _node_status(node: Node, survey: Survey) -> NodeStatus:
         certificate_expiry_days=None if report is None else report.certificate_days,
         data_bytes=newest.bytes_on(node.identifier),
         share=round(newest.share_of(node.identifier), 3),
+        zone=zones_in(survey)[node.identifier],
     )
 
 

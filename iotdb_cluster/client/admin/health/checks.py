@@ -21,6 +21,7 @@ from iotdb_cluster.client.admin.health import (
     node_checks,
     pipe_checks,
     query_checks,
+    zone_checks,
 )
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
 from iotdb_cluster.client.admin.health.survey import Survey
@@ -56,6 +57,7 @@ CHECKS = (
     Check("move_stuck", Severity.FAULT, move_checks.stuck),
     Check("purge_stuck", Severity.FAULT, group_checks.purge_stuck),
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
+    Check("process_failing", Severity.WARNING, node_checks.process_failing),
     Check("disk_low", Severity.WARNING, node_checks.disk_low),
     Check("certificate_expiring", Severity.WARNING, node_checks.certificate_expiring),
     Check("query_results_lost", Severity.WARNING, query_checks.results_lost),
@@ -71,6 +73,9 @@ CHECKS = (
     Check("upgrade_incomplete", Severity.WARNING, cluster_checks.upgrade_incomplete),
     Check("node_joining_or_leaving", Severity.WARNING, node_checks.joining_or_leaving),
     Check("replica_copying", Severity.WARNING, group_checks.replica_copying),
+    Check("zone_holds_all_replicas", Severity.WARNING, zone_checks.holds_all_replicas),
+    Check("zone_holds_majority", Severity.WARNING, zone_checks.holds_majority),
+    Check("zone_missing", Severity.WARNING, zone_checks.missing),
     Check("nodes_unbalanced", Severity.WARNING, cluster_checks.unbalanced),
 )
 """Problems are listed in this order, so the worst kinds come first."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.disk import low_disk_bytes
@@ -33,10 +34,7 @@ def _remedy_for_silence(survey: Survey, node: Node) -> str:
         return f"It refuses the request: {refusal}"
     if survey.state_of(node.identifier) == "leaving":
         return "It is being removed; wait until that is done"
-    removal = f"iotdb-cluster remove {address_text(node.meta_address)}"
-    if survey.answer_at(node) is not None:
-        return f"A new member has its address. Remove the old one: '{removal} --identifier {node.identifier}'"
-    return f"Start it again, or check the network. If it is lost for good, run '{removal}'"
+    return remedy_for_loss(survey, node)
 
 
 def of_other_cluster(survey: Survey) -> Iterator[Finding]:
@@ -192,6 +190,28 @@ def _awaited(survey: Survey) -> str:
         return ""
     verb = "does" if len(silent) == 1 else "do"
     return f" The change may wait for {survey.addresses_of(silent)}, which {verb} not respond."
+
+
+# -- processes beside a node
+
+_PROCESSES = {
+    "gateway": ("a gateway", "HTTP", " Another program may have http_port."),
+    "standard_sql": ("an SQL process", "standard SQL", ""),
+}
+"""By the name in a report: the name for people, what the process serves, and the usual cause of failed starts."""
+
+
+def process_failing(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        for each in report.failing_processes:
+            name, service, usual_cause = _PROCESSES.get(each.name, (f"a process {each.name}", "its port", ""))
+            state = "keeps exiting, which interrupts" if each.has_served else "fails to start, so it does not serve"
+            end = f"signal {-each.exit_status}" if each.exit_status < 0 else f"status {each.exit_status}"
+            yield about_node(
+                report.node,
+                f"has {name} that {state} {service}. It has exited {each.exits} times lately, last with {end}."
+                f"{'' if each.has_served else usual_cause} See log/{each.name}.log in the node's data directory.",
+            )
 
 
 # -- disks and certificates

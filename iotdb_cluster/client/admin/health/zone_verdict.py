@@ -1,0 +1,154 @@
+"""Says whether a cluster survives the loss of a zone, and what to do if not (docs/zones.md).
+
+`status`, the console, `init`, `add`, `remove` and `replicas` all take their words from here.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.partition.zones import (
+    LEAST_REPLICAS,
+    Place,
+    best_range,
+    groups_of,
+    is_safe,
+    nodes_to_add,
+    nodes_to_move,
+    order_of,
+    seed_ranges,
+    vital_zones,
+)
+from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.wording import counted, plural
+from iotdb_cluster.types.zones import zone_of
+
+OTHER_REPLICAS = (3, 5)
+"""The numbers of replicas that are advised if they make a ring safe as it is."""
+
+TO_ACCEPT = "To accept the risk instead, give all nodes the same zone."
+
+
+def named_zone(survey: Survey, node: NodeId) -> str:
+    """The setting `zone` of a member. The node itself knows it best: the meta log has it only from format 6 on."""
+    own = survey.reports[node].zone if node in survey.reports else None
+    return survey.newest.zones.get(node, "") if own is None else own
+
+
+def zones_in(survey: Survey) -> dict[NodeId, str]:
+    """The zone of each member."""
+    return {node.identifier: zone_of(named_zone(survey, node.identifier), node.ip) for node in survey.members}
+
+
+@dataclass(frozen=True)
+class ZonePlan:
+    """The ring that a cluster has once its changes are over."""
+
+    ring: Sequence[Place]
+    addresses: Mapping[NodeId, str]
+    replica_num: int
+
+    @classmethod
+    def of_cluster(cls, survey: Survey) -> "ZonePlan":
+        staying = [
+            Place(node, zone)
+            for node, zone in zones_in(survey).items()
+            if survey.state_of(node) != "leaving" and node not in survey.newest.successors
+        ]
+        addresses = {node.identifier: address_text(node.meta_address) for node in survey.members}
+        return cls(staying, addresses, survey.newest.replica_num or 1)
+
+    @classmethod
+    def of_seeds(cls, zones: Mapping[str, str], replica_num: int) -> "ZonePlan":
+        """The ring that seed nodes will bootstrap. `zones` has the zone of each, by address."""
+        ranges = seed_ranges(list(zones.values()), replica_num)
+        addresses = {NodeId(among[at]): address for at, (address, among) in enumerate(zip(zones, ranges, strict=True))}
+        return cls([Place(node, zones[address]) for node, address in addresses.items()], addresses, replica_num)
+
+    def with_node(self, address: str, zone: str) -> "ZonePlan":
+        """The ring after a node has joined. It replaces a member at its address."""
+        plan = self.without(node for node, other in self.addresses.items() if other == address)
+        among = best_range(plan.ring, zone, self.replica_num)
+        new = NodeId(among[len(among) // 2])
+        return replace(plan, ring=[*plan.ring, Place(new, zone)], addresses={**plan.addresses, new: address})
+
+    def without(self, nodes: Iterable[NodeId]) -> "ZonePlan":
+        gone = set(nodes)
+        return replace(self, ring=[place for place in self.ring if place.identifier not in gone])
+
+    @property
+    def zones(self) -> list[str]:
+        return sorted({place.zone for place in self.ring})
+
+    @property
+    def is_safe(self) -> bool:
+        return is_safe(order_of(self.ring), self.replica_num)
+
+    def forecast(self) -> list[str]:
+        """The line that a command prints about the cluster after its change. None for a single zone."""
+        if len(self.zones) < 2:
+            return []
+        if self.is_safe:
+            return [f"the cluster will survive the loss of any one of its {zone_list(self.zones)}"]
+        order = order_of(self.ring)
+        vital = {zone for group in (order, *groups_of(order, self.replica_num)) for zone in vital_zones(group)}
+        return [f"warning: the cluster will not survive the loss of {any_of(vital)}. {self.remedy()}"]
+
+    def remedy(self) -> str:
+        """What makes this ring safe, in sentences."""
+        order = order_of(self.ring)
+        enough = [count for count in OTHER_REPLICAS if count <= len(order) and is_safe(order, count)]
+        if LEAST_REPLICAS in enough:
+            return f"Run '{_replicas_command(LEAST_REPLICAS)}'."
+        # More replicas come before a move: a node that stops must leave a majority behind.
+        steps = [f"run '{_replicas_command(LEAST_REPLICAS)}'"] if self.replica_num < LEAST_REPLICAS else []
+        replica_num = max(self.replica_num, LEAST_REPLICAS)
+        if additions := _additions(order, replica_num):
+            steps.insert(0, f"add {additions}")
+        elif moving := nodes_to_move(self.ring, replica_num):
+            steps.append(_moves([self.addresses[node] for node in moving]))
+        else:
+            steps.insert(0, "add a node in a new zone")
+        text = ", and then ".join(steps)
+        other = f" Or keep more copies: '{_replicas_command(enough[0])}'." if enough else ""
+        return f"{text[0].upper()}{text[1:]}.{other}"
+
+
+def _replicas_command(count: int) -> str:
+    return f"iotdb-cluster replicas {count}"
+
+
+def _additions(zones: Sequence[str], replica_num: int) -> str:
+    added, new = nodes_to_add(zones, replica_num)
+    parts = [f"{counted(count, 'node')} in the zone {zone}" for zone, count in sorted(added.items())]
+    parts += [f"{counted(count, 'node')} in {'another' if at else 'a'} new zone" for at, count in enumerate(new)]
+    return _joined(parts, "and")
+
+
+def _moves(addresses: Sequence[str]) -> str:
+    how = "stop the node, and run 'iotdb-cluster rejoin' on its machine"
+    if len(addresses) == 1:
+        return f"give {addresses[0]} a better place on the ring: {how}"
+    return (
+        f"give {_joined(addresses, 'and')} better places on the ring. Begin with the first: {how}. "
+        "Then 'iotdb-cluster status' names the next one"
+    )
+
+
+def is_worth_replacing(survey: Survey, node: Node) -> bool:
+    """True if the cluster survives the loss of a zone with this node, but not after its removal."""
+    plan = ZonePlan.of_cluster(survey)
+    return plan.is_safe and not plan.without([node.identifier]).is_safe
+
+
+def zone_list(zones: Sequence[str]) -> str:
+    """The zones are named, so that a misspelled one shows."""
+    return f"{len(zones)} {plural(len(zones), 'zone')} ({', '.join(zones)})"
+
+
+def any_of(zones: Iterable[str]) -> str:
+    return f"the zone {_joined(sorted(zones), 'or')}"
+
+
+def _joined(parts: Sequence[str], word: str) -> str:
+    return f"{', '.join(parts[:-1])} {word} {parts[-1]}" if len(parts) > 1 else "".join(parts)

@@ -1,0 +1,46 @@
+"""A process beside the node that keeps failing shows in the node's report."""
+
+import sys
+
+from iotdb_cluster.node import supervisor
+from iotdb_cluster.node.gateway import GatewaySupervisor
+from iotdb_cluster.node.supervisor import FAILING_WINDOW_S, ExitHistory, Launch
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.report import ProcessReport
+from tests.nodes.rig import wait_for
+
+
+def history_of(*times_s, has_served):
+    history = ExitHistory("gateway")
+    for at_s in times_s:
+        if has_served:
+            history.note_serving()
+        history.note_exit(-9, at_s, has_served=has_served)
+    return history
+
+
+def test_single_exits_are_no_failure():
+    assert None is history_of(0, 1, has_served=False).failure(2)
+    assert None is history_of(0, 400, 800, 1_200, has_served=True).failure(1_200)
+
+
+def test_a_process_that_serves_between_its_crashes_fails_until_they_are_old():
+    history = history_of(0, 100, 200, has_served=True)
+    history.note_serving()
+    assert ProcessReport("gateway", 3, -9, has_served=True) == history.failure(250)
+    assert None is history.failure(FAILING_WINDOW_S)
+
+
+def test_failed_starts_are_reported_until_the_process_serves(tmp_path, monkeypatch):
+    monkeypatch.setattr(supervisor, "FIRST_PAUSE_S", 0.01)
+    program = "raise SystemExit(3)"
+    gateway = GatewaySupervisor(Settings(data_dir=str(tmp_path)), lambda address: None)
+    monkeypatch.setattr(gateway, "_next_launch", lambda: Launch([sys.executable, "-S", "-c", program]))
+    gateway.start("the key of this run")
+    try:
+        wait_for(lambda: gateway.failure is not None, "the failure is reported")
+        assert ("gateway", 3, False) == (gateway.failure.name, gateway.failure.exit_status, gateway.failure.has_served)
+        program = "print('serves', flush=True); input()"
+        wait_for(lambda: gateway.failure is None, "the failure is over")
+    finally:
+        gateway.stop(60)
