@@ -3,9 +3,9 @@
 from dataclasses import dataclass, replace
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.metagroup.zones import NodeAddition
 from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.nodes import decode_node
-from iotdb_cluster.payloads.reader import PayloadReader, i32, text
+from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
 from iotdb_cluster.payloads.roster import encode_owners, read_table
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, Node
@@ -69,7 +69,7 @@ def nodes_named_by(entry: Entry) -> tuple[Node, ...]:
     """The nodes whose addresses are in an entry of the meta log, committed or not."""
     try:
         if entry.kind == EntryKind.ADD_NODE:
-            return (decode_node(entry.body),)
+            return (read_all(NodeAddition.read, "ADD_NODE", entry.body).node,)
     except MalformedInput:
         return ()  # the state machine refuses this entry, too
     bootstrap = bootstrap_of(entry)

@@ -13,9 +13,9 @@ from iotdb_cluster.metagroup.jobs import JobStep, read_job_step
 from iotdb_cluster.metagroup.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.metagroup.zones import NodeAddition, NodeZone
 from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
-from iotdb_cluster.payloads.nodes import decode_node
 from iotdb_cluster.payloads.plans import decode_plan
 from iotdb_cluster.payloads.reader import PayloadReader, i32, read_all, text
 from iotdb_cluster.payloads.roster import encode_nodes, read_nodes, read_removal, read_replicas, read_report, read_start
@@ -37,10 +37,6 @@ class NewMembership(NamedTuple):
 class NodeStart(NamedTuple):
     identifier: NodeId
     start: Start
-
-
-class NodeAddition(NamedTuple):
-    node: Node
 
 
 class NodeRemoval(NamedTuple):
@@ -98,6 +94,7 @@ MetaChange = (
     | NodeStart
     | NodeAddition
     | NodeRemoval
+    | NodeZone
     | ReplicaCount
     | GroupMembers
     | NewTagKeys
@@ -136,7 +133,9 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
         case EntryKind.NODE_STARTED:
             return NodeStart(*read_all(read_start, "NODE_STARTED", body))
         case EntryKind.ADD_NODE:
-            return NodeAddition(decode_node(body))
+            return read_all(NodeAddition.read, "ADD_NODE", body)
+        case EntryKind.NODE_ZONE:
+            return read_all(NodeZone.read, "NODE_ZONE", body)
         case EntryKind.REMOVE_NODE:
             return NodeRemoval(*read_all(read_removal, "REMOVE_NODE", body))
         case EntryKind.REPLICAS:

@@ -204,6 +204,7 @@ _OWN_KINDS = frozenset(
     {
         EntryKind.ADD_NODE,
         EntryKind.REMOVE_NODE,
+        EntryKind.NODE_ZONE,
         EntryKind.REPLICAS,
         EntryKind.GROUP_MEMBERS,
         EntryKind.MOVE_STEP,

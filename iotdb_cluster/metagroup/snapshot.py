@@ -19,6 +19,7 @@ from iotdb_cluster.metagroup.placement import encode_placement, read_placement
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.metagroup.ttls import Ttls
+from iotdb_cluster.metagroup.zones import Zones
 from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.payloads.moves import encode_book, read_book
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
@@ -46,6 +47,7 @@ EXPIRY_PAUSES_SECTION = "expiry pauses"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 JOBS_SECTION = "jobs"
+ZONES_SECTION = "zones"
 PIPES_SECTION = "pipes"
 
 _POSITION = struct.Struct(">qq")
@@ -92,6 +94,7 @@ def encode_state(state: MetaState) -> bytes:
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
+        ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
         PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
     }
@@ -145,6 +148,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
     if name == PLACEMENT_SECTION and state.roster is not None:
         table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
         return replace(state, roster=replace(state.roster, table=table), placement=placement)
+    if name == ZONES_SECTION:
+        return replace(state, zones=read_all(Zones.read, name, data))
     if name == TAG_KEYS_SECTION:
         return replace(state, tag_keys=TagKeys.decode(data))
     if name == PRECISION_SECTION and state.bootstrap is not None:

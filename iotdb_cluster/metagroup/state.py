@@ -48,7 +48,6 @@ from iotdb_cluster.metagroup.entries import (
     MetaChange,
     NewMembership,
     NewTagKeys,
-    NodeAddition,
     NodeRemoval,
     NodeStart,
     ReplicaCount,
@@ -70,6 +69,7 @@ from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.metagroup.ttls import Ttls
+from iotdb_cluster.metagroup.zones import NodeAddition, NodeZone, Zones
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.roster import Roster
@@ -115,6 +115,7 @@ class MetaState:
     generations: Generations = field(default_factory=Generations)
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
+    zones: Zones = field(default_factory=Zones)
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
     applied: LogIndex = 0
@@ -259,6 +260,8 @@ class MetaState:
             outcome = error
         if self.roster and state.roster and self.roster.staying != state.roster.staying:
             state = replace(state, placement=state.placement.after_ring_change())
+        if state.roster is not None and state.roster is not self.roster:
+            state = replace(state, zones=state.zones.limited_to(state.roster))
         return replace(state, applied=entry.index), outcome
 
     def _after(self, change: MetaChange, index: LogIndex) -> "MetaState":
@@ -270,8 +273,11 @@ class MetaState:
         match change:
             case NodeStart():
                 return self._after_start(*change)
-            case NodeAddition(node):
-                return replace(self, roster=roster.after_adding(node))
+            case NodeAddition():
+                return self._after_addition(change, roster)
+            case NodeZone():
+                self.require(Feature.ZONES)
+                return replace(self, zones=self.zones.after_zone(change, roster))
             case NodeRemoval(node, is_urgent):
                 return replace(self, roster=roster.after_removing(node, is_urgent=is_urgent, moving=self._moving))
             case ReplicaCount(count):
@@ -359,6 +365,14 @@ class MetaState:
             own = [job.key for job in jobs.jobs if (job.key.kind, job.key.name) == (PIPE_JOB, step.name)]
             jobs = reduce(Jobs.without, own, jobs)
         return replace(self, pipes=self.pipes.after(step), jobs=jobs)
+
+    def _after_addition(self, change: NodeAddition, roster: Roster) -> "MetaState":
+        node, arrival = change
+        after = roster.after_adding(node)
+        if arrival is None:
+            return replace(self, roster=after)
+        self.require(Feature.ZONES)
+        return replace(self, roster=after, zones=self.zones.after_arrival(node.identifier, arrival, roster, after))
 
     def _check_progress(self, progress: Progress) -> None:
         """Raise `ChangeRunning` if a move must wait for a purge. Its target repeats the report."""

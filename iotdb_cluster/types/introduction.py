@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from iotdb_cluster.types.formats import FORMAT_2
-from iotdb_cluster.types.identity import Node, Start
+from iotdb_cluster.types.identity import Node, NodeId, Start
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +31,10 @@ class Introduction:
     """The port of the node for clients."""
     time_ms: int | None = None
     """The time of day, in milliseconds since 1970 UTC. None from nodes of earlier versions."""
+    zone: str = ""
+    """The setting `zone`."""
+    replaces: NodeId | None = None
+    """From a joining node: the member whose place it takes."""
     is_disk_low: bool | None = None
     """Less than twice `disk_reserve_mb` is free, so expiry must not wait. None before `Feature.WAITING_EXPIRY`."""
     refusal: str | None = None
