@@ -185,6 +185,18 @@ def queries_of_format_6(session, turn):
         )
 
 
+def jobs_of_format_6(session, turn):
+    """Jobs that have finished, and whose drop is long ago. So a fixture has no warning, whenever it is opened."""
+    # Earlier releases lack this module, and import this file, too.
+    from iotdb_cluster.types.jobs import Incident, JobState, JobStatus
+
+    fault, drop = Incident("größer", turn), Incident("not JSON", TEN_YEARS_MS)
+    for name in (f"kept{turn}", "dropped"):
+        counts = (("points", turn),)
+        session.report_job(JobStatus("mqtt", name, 60_000, JobState.FINISHED, "done", 100 * turn, counts, fault, drop))
+    session.execute("DROP JOB mqtt dropped")
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -203,3 +215,4 @@ if __name__ == "__main__":
                 files_of_format_5(session, turn)
             if number >= 6:
                 queries_of_format_6(session, turn)
+                jobs_of_format_6(session, turn)
