@@ -17,6 +17,8 @@ MAX_PARAMETERS = 65_535
 """The protocol counts parameters in 16 bits."""
 
 _CACHED_CHARACTERS = 20_000
+_NODES_A_TOKEN = 20
+"""sqlglot parses some forms twice, such as `ARRAY[...]`. If they nest, only this limit bounds its work."""
 
 _POSTGRES = sqlglot.Dialect.get_or_raise("postgres")
 
@@ -57,7 +59,7 @@ def _parse(text: str) -> Query:
     try:
         return _query_of(text)
     except sqlglot.ParseError as error:
-        if isinstance(error.__context__, RecursionError):
+        if isinstance(error.__context__, RecursionError) or str(error).startswith("Maximum number of AST nodes"):
             raise nested_too_deeply() from None
         near = error.errors[0].get("highlight") if error.errors else None
         message = f'syntax error at or near "{near}"' if near else f"syntax error: {error}"
@@ -82,7 +84,7 @@ def _query_of(text: str) -> Query:
         tokens.pop()
     _check_first_word(tokens, is_explain=is_explain)
 
-    tree, *others = _POSTGRES.parser().parse(_prepared(tokens), text)
+    tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(_prepared(tokens), text)
     if others:
         raise PgError(SqlState.SYNTAX_ERROR, "only one statement is possible here")
     assert tree is not None, "the statement has a first word"

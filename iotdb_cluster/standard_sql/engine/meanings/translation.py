@@ -8,6 +8,7 @@ from iotdb_cluster.standard_sql.engine.meanings import casts, numbers, rows, str
 from iotdb_cluster.standard_sql.engine.meanings.constants import null_of
 from iotdb_cluster.standard_sql.engine.meanings.expression_types import PARAMETER, Types
 from iotdb_cluster.standard_sql.engine.meanings.places import give_types
+from iotdb_cluster.standard_sql.engine.meanings.repetition import RepetitionLimit
 from iotdb_cluster.standard_sql.engine.templates import function_name, rewritten
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 
@@ -32,7 +33,7 @@ MACROS = "".join(rules.macros for rules in _ALL)
 
 def with_postgres_meanings(tree: exp.Expr, types: Types) -> exp.Expr:
     """Rewrite a tree in place, and return its new root."""
-    return rewritten(tree, partial(_meaning_of, types=types))
+    return rewritten(tree, partial(RepetitionLimit().applied, partial(_meaning_of, types=types)))
 
 
 def _meaning_of(node: exp.Expr, types: Types) -> exp.Expr:
