@@ -24,7 +24,9 @@ _FAMILIES: list[dict[SeriesType, pa.DataType]] = [
     {LogicalType.TIMESTAMP: TIMESTAMPTZ},
     {LogicalType.DATE: pa.date32()},
 ]
-"""Series of one name share a column if their types are of one family. The first family gets the plain name."""
+"""Series of one name share a column if their types are of one family. Columns are numbered in this order."""
+FAMILY_NAMES = ("number", "boolean", "text", "bytea", "timestamp", "date")
+"""The columns of a measurement with several families have these in their names, as in `state__text`."""
 
 _FAMILY_OF = {series_type: number for number, family in enumerate(_FAMILIES) for series_type in family}
 

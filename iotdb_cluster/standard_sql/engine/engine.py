@@ -13,16 +13,19 @@ from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.standard_sql.engine.column_references import with_listed_names, written_name
 from iotdb_cluster.standard_sql.engine.duck import Duck, Limits, error_of
 from iotdb_cluster.standard_sql.engine.interruption import Interruption
+from iotdb_cluster.standard_sql.engine.listings import ListingCache
 from iotdb_cluster.standard_sql.engine.meanings.times import with_fixed_now
+from iotdb_cluster.standard_sql.engine.names import Written
 from iotdb_cluster.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
 from iotdb_cluster.standard_sql.engine.parsing import Query, nested_too_deeply
 from iotdb_cluster.standard_sql.engine.pushdown.planner import plan_scans
 from iotdb_cluster.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.standard_sql.engine.relations import named_tables
 from iotdb_cluster.standard_sql.engine.scans import RowScan, Selection
-from iotdb_cluster.standard_sql.engine.schemas import Schemas
+from iotdb_cluster.standard_sql.engine.schemas import ListTables, Schemas
 from iotdb_cluster.standard_sql.engine.statement import Statement
 from iotdb_cluster.standard_sql.engine.tables import Table
 from iotdb_cluster.standard_sql.engine.zones import zone_named
@@ -104,15 +107,19 @@ class Engine:
         extension: Extension | None = None,
         *,
         pushdown: bool = True,
+        list_tables: ListTables | None = None,
     ) -> None:
         self.search_path: list[str] = []
+        self.has_chosen_path = True
+        """False if the search path is simply all databases. Then a table that several of them have is ambiguous."""
         self.extension = extension
         self.pushdown = pushdown
         """Without pushdown, DuckDB gets all rows and columns of each table. The results are the same."""
         self._time_zone = "UTC"
         self._interruption = Interruption()
         self._reader = NodeReader(session, self._interruption)
-        self._schemas = Schemas(self._reader)
+        self._schemas = Schemas(self._reader, list_tables or partial(ListingCache().tables, ""))
+        self._resolved: dict[tuple[Written | None, Written], Table | pa.Table] = {}
         self._duck = Duck(limits or Limits())
         self._is_in_call = False
 
@@ -139,9 +146,8 @@ class Engine:
             return self._schemas.tables(schema)
 
     def find_table(self, schema: str | None, name: str) -> Table:
-        """The table in a schema, or else in the search path."""
-        with self._call():
-            return self._schemas.find(schema, name, self.search_path)
+        """The table in a schema, or else in the search path. The names count as quoted."""
+        return self._find_table(Written(schema, is_quoted=True) if schema else None, Written(name, is_quoted=True))
 
     def describe(self, query: Query, declared: Sequence[pa.DataType | None] = ()) -> Description:
         """The types of the parameters and the columns of the result. No data is read."""
@@ -191,7 +197,7 @@ class Engine:
         tree = with_values(query.tree, parameters)
         if self.extension is not None:
             tree = self.extension.rewrite(tree)
-        tree = with_fixed_now(tree, datetime.now(UTC))
+        tree = with_listed_names(with_fixed_now(tree, datetime.now(UTC)), self._resolve)
 
         tables: list[tuple[exp.Table, Table]] = []
         for node in named_tables(tree):
@@ -210,20 +216,30 @@ class Engine:
         return tree
 
     def _resolve(self, node: exp.Table) -> Table | pa.Table:
-        schema = node.db or None
-        rows = None if self.extension is None else self.extension.table(schema, node.name)
-        return self.find_table(schema, node.name) if rows is None else rows
+        key = written_name(node.args["db"]) if node.db else None, written_name(node.this)
+        if key not in self._resolved:
+            rows = None if self.extension is None else self.extension.table(node.db or None, node.name)
+            self._resolved[key] = self._find_table(*key) if rows is None else rows
+        return self._resolved[key]
+
+    def _find_table(self, schema: Written | None, name: Written) -> Table:
+        with self._call():
+            return self._schemas.find(schema, name, self.search_path, has_order=self.has_chosen_path)
 
     def _parameter_types(
         self, statement: Statement, query: Query, declared: Sequence[pa.DataType | None]
     ) -> tuple[pa.DataType, ...]:
         types_in = partial(statement.types_in, schemas=self._columns_of)
-        return parameter_types(query.tree, query.parameter_count, declared, types_in)
+        tree = with_listed_names(query.tree, self._resolve_known)
+        return parameter_types(tree, query.parameter_count, declared, types_in)
 
     def _columns_of(self, node: exp.Table) -> pa.Schema | None:
+        return None if (found := self._resolve_known(node)) is None else found.schema
+
+    def _resolve_known(self, node: exp.Table) -> Table | pa.Table | None:
         """None for an unknown table. The extension may still remove it from the query."""
         try:
-            return self._resolve(node).schema
+            return self._resolve(node)
         except PgError as error:
             if error.state is not SqlState.UNDEFINED_TABLE:
                 raise
@@ -236,7 +252,6 @@ class Engine:
             yield
             return
         self._is_in_call = True
-        self._schemas.expire()
         try:
             with self._interruption.stoppable(statement.interrupt if statement else lambda: None):
                 yield
@@ -252,4 +267,7 @@ class Engine:
         except RecursionError:
             raise nested_too_deeply() from None
         finally:
+            # An idle connection must not keep a listing alive that the cache has replaced.
+            self._schemas.expire()
+            self._resolved.clear()
             self._is_in_call = False

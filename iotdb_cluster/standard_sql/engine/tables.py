@@ -4,11 +4,12 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import count
+from typing import NamedTuple
 
 import pyarrow as pa
 
-from iotdb_cluster.standard_sql.engine.column_types import SeriesType, column_type, family_of
+from iotdb_cluster.standard_sql.engine.column_types import FAMILY_NAMES, SeriesType, column_type, family_of
+from iotdb_cluster.standard_sql.engine.names import Named, Names
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.types.paths import name_of, nodes_of, split_series
 from iotdb_cluster.types.precision import Precision
@@ -43,20 +44,6 @@ class Field:
         return series.get(self.measurement) in self.series_types
 
 
-class FreeNames:
-    """Hands out names that differ in more than their case, because DuckDB ignores the case."""
-
-    def __init__(self, taken: Iterable[str] = ()) -> None:
-        self._taken = set(taken)
-
-    def take(self, wanted: str) -> str:
-        name, numbers = wanted, count(2)
-        while name.lower() in self._taken:
-            name = f"{wanted}_{next(numbers)}"
-        self._taken.add(name.lower())
-        return name
-
-
 class Table:
     """A row is one device at one time. The columns are the time, then the `keys`, then the `fields`."""
 
@@ -78,31 +65,30 @@ class Table:
         self._has_device = has_device
 
     @cached_property
+    def names(self) -> Names:
+        """The names of the columns, in their order."""
+        times = [Named(name, "time", is_permanent=True) for name in self._time_columns]
+        tags = [Named(key, "tag") for key in self._tag_keys]
+        device = [Named(DEVICE, "path", is_permanent=not self._has_tags)] if self._has_device else []
+        fields = [Named(name_of(measurement), FAMILY_NAMES[family]) for measurement, family in self._series_types]
+        return Names([*times, *tags, *device, *fields], fold=str.lower)
+
+    @cached_property
     def keys(self) -> dict[str, pa.Array]:
         """The columns that depend only on the device: tags and `device`. Each has a value for each of `devices`."""
-        names = FreeNames(self._time_columns)
-        keys = {}
-        if self._has_tags:
-            tags = [_tags_of(device) for device in self.devices]
-            for key in sorted({key for each in tags for key in each}):
-                keys[names.take(key)] = pa.array([each.get(key) for each in tags], pa.string())
+        tags = [_tags_of(device) for device in self.devices] if self._tag_keys else []
+        columns = [pa.array([each.get(key) for each in tags], pa.string()) for key in self._tag_keys]
         if self._has_device:
-            keys[names.take(DEVICE)] = pa.array([device.path for device in self.devices], pa.string())
-        return keys
+            columns.append(pa.array([device.path for device in self.devices], pa.string()))
+        return dict(zip(self.names.listed[len(self._time_columns) :], columns, strict=False))
 
     @cached_property
     def fields(self) -> dict[str, Field]:
-        types: dict[tuple[str, int], set[SeriesType]] = defaultdict(set)
-        for series in {id(device.series): device.series for device in self.devices}.values():
-            for measurement, series_type in series.items():
-                types[measurement, family_of(series_type)].add(series_type)
-
-        names = FreeNames([*self._time_columns, *map(str.lower, self.keys)])
-        fields = {}
-        for (measurement, _), series_types in sorted(types.items()):
-            name = names.take(name_of(measurement))
-            fields[name] = Field(name, measurement, frozenset(series_types), column_type(series_types))
-        return fields
+        names = self.names.listed[len(self.names.listed) - len(self._series_types) :]
+        return {
+            name: Field(name, measurement, frozenset(series_types), column_type(series_types))
+            for name, ((measurement, _), series_types) in zip(names, self._series_types.items(), strict=True)
+        }
 
     @cached_property
     def mixed_measurements(self) -> frozenset[str]:
@@ -122,7 +108,7 @@ class Table:
         return pa.schema([*self._time_columns.items(), *keys, *fields])
 
     def column_named(self, written: str) -> str | None:
-        """The proper name of the column that a query means, in whatever case it wrote the name."""
+        """The listed name of a column, in any case. `column_references` has replaced its other names."""
         return self._names.get(written.lower())
 
     def is_time(self, name: str | None) -> bool:
@@ -132,6 +118,19 @@ class Table:
     def _names(self) -> dict[str, str]:
         return {name.lower(): name for name in self.schema.names}
 
+    @cached_property
+    def _tag_keys(self) -> list[str]:
+        return sorted({key for device in self.devices for key in device.tag_keys}) if self._has_tags else []
+
+    @cached_property
+    def _series_types(self) -> dict[tuple[str, int], set[SeriesType]]:
+        """For each field, by its measurement and its family of types."""
+        types: dict[tuple[str, int], set[SeriesType]] = defaultdict(set)
+        for series in {id(device.series): device.series for device in self.devices}.values():
+            for measurement, series_type in series.items():
+                types[measurement, family_of(series_type)].add(series_type)
+        return dict(sorted(types.items()))
+
     @property
     def _time_columns(self) -> dict[str, pa.DataType]:
         if self.precision is Precision.NS:
@@ -139,8 +138,15 @@ class Table:
         return {TIME: TIMESTAMPTZ}
 
 
-def tables_of(schema_name: str, database: str, devices: Iterable[Device], precision: Precision) -> dict[str, Table]:
-    """The tables of a database, by name."""
+class Tables(NamedTuple):
+    """The tables of a database."""
+
+    names: Names
+    by_name: Mapping[str, Table]
+    """By the listed name."""
+
+
+def tables_of(schema_name: str, database: str, devices: Iterable[Device], precision: Precision) -> Tables:
     depth = len(nodes_of(database))
     everything = sorted(devices, key=lambda device: device.path)
     members: dict[str, list[Device]] = defaultdict(list)
@@ -155,10 +161,14 @@ def tables_of(schema_name: str, database: str, devices: Iterable[Device], precis
             needs_device.add(name)
 
     tables = {ALL_DEVICES: Table(schema_name, ALL_DEVICES, everything, precision, has_tags=False, has_device=True)}
-    for wanted, own in sorted(members.items()):
-        name = FreeNames([ALL_DEVICES, *members]).take(wanted) if wanted == ALL_DEVICES else wanted
-        tables[name] = Table(schema_name, name, own, precision, has_tags=True, has_device=wanted in needs_device)
-    return tables
+    spellings = sorted(members)
+    names = Names(
+        [Named(ALL_DEVICES, "all", is_permanent=True), *(Named(each, "table") for each in spellings)], fold=str
+    )
+    for name, spelling in zip(names.listed[1:], spellings, strict=True):
+        own, has_device = members[spelling], spelling in needs_device
+        tables[name] = Table(schema_name, name, own, precision, has_tags=True, has_device=has_device)
+    return Tables(names, tables)
 
 
 def _table_and_keys(nodes: Sequence[str], tag_keys: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.client.cluster_secrets import tls_for
@@ -11,6 +12,7 @@ from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.catalog import Catalog
 from iotdb_cluster.standard_sql.engine import Engine, Limits
+from iotdb_cluster.standard_sql.engine.listings import ListingCache
 from iotdb_cluster.standard_sql.errors import PgError, SqlState, pg_error_of
 from iotdb_cluster.standard_sql.node_address import NodeAddress
 from iotdb_cluster.standard_sql.protocol.startup import LoginRequest
@@ -63,10 +65,16 @@ def refuse_unconfined(user: str, settings: Settings) -> None:
 
 
 def open_engine(
-    session: Session, request: LoginRequest, settings: Settings, spill_directory: Path, held: ExitStack
+    session: Session,
+    request: LoginRequest,
+    settings: Settings,
+    spill_directory: Path,
+    listings: ListingCache,
+    held: ExitStack,
 ) -> tuple[Engine, Variables]:
     """The engine lasts until `held` closes. Raises `PgError`."""
-    engine = Engine(session, Limits(memory_mb=settings.query_memory_limit_mb, spill_directory=spill_directory))
+    limits = Limits(memory_mb=settings.query_memory_limit_mb, spill_directory=spill_directory)
+    engine = Engine(session, limits, list_tables=partial(listings.tables, request.user))
     held.callback(engine.close)
     variables = Variables(engine, request.user, _search_path(request, engine.schemas()))
     engine.extension = Catalog(engine, request.user, request.database, lambda: variables.values)
@@ -86,7 +94,8 @@ def apply_options(options: Mapping[str, str], variables: Variables, warn: Callab
 
 def _search_path(request: LoginRequest, schemas: Sequence[str]) -> Sequence[str]:
     name = request.database if request.database in schemas else request.database.removeprefix("root.")
-    if name in schemas:
+    # A new database with one of the default names must not replace all the others. Its path reaches it.
+    if name in schemas and request.database not in _DEFAULT_DATABASES:
         return [name]
     if name in (request.user, *_DEFAULT_DATABASES):
         return schemas

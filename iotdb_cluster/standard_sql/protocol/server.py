@@ -18,6 +18,7 @@ from iotdb_cluster.node.certificates import node_certificates
 from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.confinement import Rights, confine, library_paths
+from iotdb_cluster.standard_sql.engine.listings import ListingCache
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.node_address import NodeAddress
 from iotdb_cluster.standard_sql.protocol import login
@@ -29,6 +30,7 @@ from iotdb_cluster.standard_sql.protocol.requests import RequestLoop
 from iotdb_cluster.standard_sql.protocol.session import SqlSession
 from iotdb_cluster.standard_sql.protocol.startup import CancelRequest, LoginRequest, receive_startup
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.sql_process import ARROW_OPTION, SPILL_DIRECTORY
 
 log = structlog.get_logger()
@@ -65,6 +67,7 @@ class SqlServer:
         self._tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
         remember_configuration(settings)
         self._watchdog = Watchdog(settings, exit_process=exit_process)
+        self._listings = ListingCache(settings.pg_memory_limit_mb * MIB // 4)
         self._failed_logins = FailureRun(Exit.LOGINS_FAIL, FAILED_LOGINS_MAX_COUNT, exit_process)
         self._streams: set[Stream] = set()
         """The connections that have a thread. Only the thread of `run` adds one."""
@@ -153,7 +156,9 @@ class SqlServer:
             spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
             with self._own_part_of_login():
                 self._confine_thread(spill_directory)
-                engine, variables = login.open_engine(node_session, request, settings, spill_directory, held)
+                engine, variables = login.open_engine(
+                    node_session, request, settings, spill_directory, self._listings, held
+                )
             channel.send(FromServer.AUTHENTICATION, int32(AUTHENTICATION_OK))
             login.apply_options(request.options, variables, warn)
 

@@ -78,6 +78,10 @@ _BOOLEANS = dict.fromkeys(("on", "true", "yes", "1"), "on") | dict.fromkeys(("of
 _POSIX_ZONE = re.compile(r"(?i)(GMT|UTC)?([-+]?)([0-9]{1,2})(:00)?")
 
 
+class _LoginPath(str):
+    """The search path that the login has made. Unlike an equal one from SET, its order is not the user's choice."""
+
+
 class Variables:
     """Keeps the engine's time zone, search path and pushdown equal to their variables. Names are in lower case."""
 
@@ -95,7 +99,7 @@ class Variables:
             **{name: only.value for name, only in _ONE_VALUE.items()},
             **_WITHOUT_EFFECT,
             "timezone": "UTC",
-            "search_path": ", ".join(map(quoted_name, search_path)),
+            "search_path": _LoginPath(", ".join(map(quoted_name, search_path))),
             "statement_timeout": "0",
             "pushdown": "on",
         }
@@ -121,7 +125,7 @@ class Variables:
             value = self._defaults[name]
         else:
             value = self._checked(name, ", ".join(map(quoted_name, values) if name == "search_path" else values))
-        if value != current:
+        if value != current or name == "search_path":
             self.restore({**self.values, name: value})
 
     def set_default(self, name: str, value: str) -> None:
@@ -139,6 +143,7 @@ class Variables:
         self.values = values
         self._engine.time_zone = values["timezone"]
         self._engine.search_path = _names_in(values["search_path"])
+        self._engine.has_chosen_path = not isinstance(values["search_path"], _LoginPath)
         self._engine.pushdown = values["pushdown"] == "on"
 
     def _checked(self, name: str, value: str) -> str:

@@ -74,10 +74,14 @@ def test_numbers_share_a_column_and_other_types_get_their_own(database):
         "INSERT INTO $.m.c(time, x) VALUES (3, '2024-02-29')",
         "INSERT INTO $.m.d(time, x) VALUES (4, 'off')",
     )
-    assert {"n": "int64", "x": "double", "x_2": "string", "x_3": "date32[day]"}.items() <= database.columns("m").items()
+    assert {"n": "int64", "x__number": "double", "x__text": "string", "x_3": "date32[day]"}.items() <= database.columns(
+        "m"
+    ).items()
     expected = [(7, None, None), (0.5, None, None), (None, None, date(2024, 2, 29)), (None, "off", None)]
-    assert expected == database.rows("SELECT x, x_2, x_3 FROM m ORDER BY time")
-    assert [(7.5, 2, 1, 1)] == database.rows("SELECT sum(x), count(x), count(x_2), count(x_3) FROM m")
+    assert expected == database.rows("SELECT x__number, x__text, x_3 FROM m ORDER BY time")
+    assert [(7.5, 2, 1, 1)] == database.rows(
+        "SELECT sum(x__number), count(x__number), count(x__text), count(x_3) FROM m"
+    )
 
 
 def test_a_name_that_is_taken_gets_a_number(database):
@@ -86,7 +90,7 @@ def test_a_name_that_is_taken_gets_a_number(database):
         "INSERT INTO $.m.ulm(time, `Time`, site, Level, `level`) VALUES (1, 1, 2, 3, 4)",
         "INSERT INTO $.all_devices(time, v) VALUES (1, 5)",
     )
-    assert ["time", "site", "Level", "Time_2", "level_2", "site_2"] == list(database.columns("m"))
+    assert ["time", "site__tag", "Level", "Time_2", "level_2", "site_2"] == list(database.columns("m"))
     assert [(3, 4)] == database.rows('SELECT "Level", level_2 FROM m')
     assert [(5,)] == database.rows("SELECT v FROM all_devices_2")
 

@@ -1,7 +1,7 @@
 """Finds what a column of a query stands for: a column of a table, or expressions of a subquery."""
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import pyarrow as pa
@@ -16,6 +16,8 @@ _SCOPE = "scope"
 
 Schemas = Callable[[exp.Table], pa.Schema | None]
 """Gives the columns of a table that the query does not define itself."""
+OtherNames = Callable[[exp.Table], Mapping[str, Sequence[str]]]
+"""Gives further names, in lower case, that could mean some columns of such a table."""
 
 
 class Output(NamedTuple):
@@ -24,6 +26,9 @@ class Output(NamedTuple):
     name: str
     origin: str | Callable[[], Sequence[exp.Expr]]
     """Its type, or the expressions that give its values. Rules replace those, so they are looked up late."""
+    table: exp.Table | None = None
+    """The table that has the column under this name, if only stars have passed it on."""
+    other_names: Sequence[str] = ()
 
 
 class _Scope(NamedTuple):
@@ -34,8 +39,9 @@ class _Scope(NamedTuple):
 class Scopes:
     """Names match in any case, as they do in DuckDB."""
 
-    def __init__(self, tree: exp.Expr, schemas: Schemas) -> None:
+    def __init__(self, tree: exp.Expr, schemas: Schemas, other_names: OtherNames = lambda node: {}) -> None:
         self._schemas = schemas
+        self._other_names = other_names
         self._scopes: list[_Scope] = []
         self._visible: dict[int, dict[tuple[str, str], list[Output]]] = {}
         self._outputs: dict[int, tuple[exp.Expr, list[Output]]] = {}
@@ -73,7 +79,8 @@ class Scopes:
             for relation in _relations_of(select):
                 for output in self._renamed(relation):
                     for table in {"", _name_of(relation)}:
-                        visible[table, output.name.lower()].append(output)
+                        for name in {output.name.lower(), *output.other_names}:
+                            visible[table, name].append(output)
             aliases = [item for item in select.expressions if isinstance(item, exp.Alias)]
             for item in [item for item in aliases if ("", item.alias.lower()) not in visible]:
                 visible["", item.alias.lower()].append(_selected(item))
@@ -107,7 +114,9 @@ class Scopes:
             return []
         if (cte := cte_of(node)) is not None:
             return self._renamed(cte)
-        return [Output(field.name, name_of(field.type)) for field in self._schemas(node) or ()]
+        others = self._other_names(node)
+        fields = self._schemas(node) or ()
+        return [Output(field.name, name_of(field.type), node, others.get(field.name, ())) for field in fields]
 
     def _of_item(self, item: exp.Expr, select: exp.Select) -> list[Output]:
         if not isinstance(item, exp.Star | exp.Column) or not item.is_star:
@@ -124,7 +133,7 @@ class Scopes:
         if is_recursion(node):
             return self.outputs(node.this)
         parts = [self.outputs(part) for part in parts_of(node)]
-        return [Output(each[0].name, _merged(each)) for each in zip(*parts, strict=False)]
+        return [each[0]._replace(origin=_merged(each)) for each in zip(*parts, strict=False)]
 
 
 def is_recursion(node: exp.Expr) -> bool:

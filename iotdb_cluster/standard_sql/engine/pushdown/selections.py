@@ -10,7 +10,7 @@ from sqlglot import exp
 from iotdb_cluster.standard_sql.engine.pushdown.expressions import is_constant, is_scalar
 from iotdb_cluster.standard_sql.engine.scans import Positions, Selection
 from iotdb_cluster.standard_sql.engine.statement import Statement
-from iotdb_cluster.standard_sql.engine.tables import TIME, FreeNames, Table
+from iotdb_cluster.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.standard_sql.engine.templates import call, cast, column, without_parentheses
 from iotdb_cluster.standard_sql.engine.times import TimeRange
 
@@ -100,7 +100,9 @@ def _compared(operator: str, number: int) -> TimeRange:
 
 
 def _devices_of(conditions: Sequence[exp.Expr], table: Table, statement: Statement) -> Positions | None:
-    position = FreeNames(map(str.lower, table.keys)).take("position")
+    position = "position"
+    while table.column_named(position):
+        position += "_"
     keys = pa.table({position: np.arange(len(table.devices)), **table.keys})
     where = exp.and_(*conditions).transform(lambda node: column(node.name) if isinstance(node, exp.Column) else node)
     rows = statement.evaluate(exp.select(column(position)).from_("given").where(where), keys)
