@@ -15,6 +15,7 @@ def engine():
         yield started
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("innermost", "form", "levels", "expected"),
     [
