@@ -15,8 +15,8 @@ from iotdb_cluster.types.schema import TAG
 _INFORMATION_2020 = ("VERSION", "DATANODES", "FLUSH TASK INFO", "DYNAMIC PARAMETER")
 _INFORMATION = (
     "FUNCTIONS", "VARIABLES", "CLUSTER", "AVAILABLE URLS", "CURRENT_TIMESTAMP", "CURRENT_USER", "CURRENT_SQL_DIALECT",
-    "QUERIES", "QUERY PROCESSLIST", "TRIGGERS", "PIPES", "DEVICE TEMPLATES", "SCHEMA TEMPLATES", "CONTINUOUS QUERIES",
-    "CQS", "CONTINUOUS QUERY LOSSES", "CQ LOSSES", "REFUSED WRITES", "JOBS", "PIPE LOSSES",
+    "QUERIES", "QUERY PROCESSLIST", "TRIGGERS", "PIPES DETAILS", "PIPES", "DEVICE TEMPLATES", "SCHEMA TEMPLATES",
+    "CONTINUOUS QUERIES", "CQS", "CONTINUOUS QUERY LOSSES", "CQ LOSSES", "REFUSED WRITES", "JOBS", "PIPE LOSSES",
 )  # fmt: skip
 _SYNONYMS = {
     "QUERY PROCESSLIST": "QUERIES",
@@ -49,8 +49,6 @@ def show(reader: Reader) -> Statement | None:
     if reader.accept("ALL", "TTL") or reader.accept("TTL"):
         return Show(ShowTarget.TTL)
     subjects = _INFORMATION_2020 if reader.is_strict else (*_INFORMATION_2020, *_INFORMATION)
-    if not reader.is_strict and reader.accept("PIPES", "DETAILS"):
-        return ShowInfo("pipes details")
     for words in subjects:
         if reader.accept(*words.split()):
             reader.accept_new("DETAILS")
