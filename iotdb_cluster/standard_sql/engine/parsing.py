@@ -30,7 +30,7 @@ _WRITES = frozenset(
 )
 
 _UNPARSED_FUNCTIONS = frozenset(
-    {"date_bin", "date_part", "date_trunc", "make_interval", "to_char", "to_date", "to_timestamp", "to_hex"}
+    {"date_bin", "date_part", "date_trunc", "make_interval", "substr", "to_char", "to_date", "to_timestamp", "to_hex"}
 )
 """sqlglot would lose or change arguments of these functions."""
 
@@ -126,6 +126,7 @@ def _check_only_reads(tree: exp.Expr) -> None:
 
 def _prepared(tokens: Sequence[Token]) -> list[Token]:
     prepared = list(_unqualified(tokens))
+    _check_interval_fields(prepared)
     for token, following in pairwise(prepared):
         if following.token_type is TokenType.L_PAREN and _word(token).lower() in _UNPARSED_FUNCTIONS:
             token.text = UNPARSED + token.text
@@ -136,6 +137,16 @@ def _prepared(tokens: Sequence[Token]) -> list[Token]:
             # In a query, this can only be the name of a column. Metabase has one.
             following.token_type = TokenType.VAR
     return prepared
+
+
+def _check_interval_fields(tokens: Sequence[Token]) -> None:
+    """PostgreSQL cuts `interval '1.5' hour` to whole hours. In sqlglot's tree, it equals `interval '1.5 hour'`."""
+    for keyword, value, field in zip(tokens, tokens[1:], tokens[2:], strict=False):
+        is_interval = keyword.token_type is TokenType.INTERVAL and value.token_type is TokenType.STRING
+        is_cut = is_interval and _word(field) in ("YEAR", "MONTH", "DAY", "HOUR", "MINUTE")
+        if is_cut and field.token_type is not TokenType.IDENTIFIER and not value.text.strip(" +-").isdigit():
+            text = f"only a whole number may stand before {_word(field)}: put the unit in the string, as in '1.5 hours'"
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, text)
 
 
 def _unqualified(tokens: Sequence[Token]) -> Iterator[Token]:

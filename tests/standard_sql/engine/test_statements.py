@@ -116,6 +116,8 @@ def test_results_have_only_types_that_postgresql_knows(lab):
         ("SELECT to_char(time, 'Month') FROM probe", SqlState.FEATURE_NOT_SUPPORTED, '"Month"'),
         ("SELECT v FROM probe ORDER BY v FETCH FIRST 1 ROW WITH TIES", SqlState.FEATURE_NOT_SUPPORTED, "rank()"),
         ("SELECT time_bucket_gapfill('1 h', time) FROM probe", SqlState.UNDEFINED_FUNCTION, '"Filling gaps"'),
+        ("SELECT interval '1.5' hour", SqlState.FEATURE_NOT_SUPPORTED, "unit in the string"),
+        ("SELECT '5'::interval minute", SqlState.FEATURE_NOT_SUPPORTED, "unit in the string"),
         ("SELECT '05-03-24'::date", SqlState.INVALID_TEXT_REPRESENTATION, "2024-03-05"),
         ("SELECT ('05-03-' || 24)::date", SqlState.INVALID_TEXT_REPRESENTATION, "unsupported"),
         ("SELECT '2024-03-05 08:00 UTC+2'::timestamptz", SqlState.INVALID_TEXT_REPRESENTATION, "an offset"),

@@ -10,6 +10,11 @@ from iotdb_cluster.standard_sql.engine.meanings.rules import Rules
 from iotdb_cluster.standard_sql.engine.meanings.time_literals import checked_time_texts
 from iotdb_cluster.standard_sql.engine.templates import call, cast, filled
 
+_TIMESTAMPS = (exp.DType.TIMESTAMP, exp.DType.TIMESTAMPNTZ, exp.DType.TIMESTAMPTZ)
+
+_WITHOUT_DECIMALS = r"regexp_replace({}, '^(.*[.eE].*)$', '\1 (no integer)')"
+"""DuckDB would round a decimal in a string to an integer. With these words after it, the cast fails."""
+
 
 def _cast(node: exp.Cast, types: Types) -> exp.Expr:
     target = _target_of(node.to)
@@ -56,13 +61,12 @@ def _convertible(node: exp.Cast, target: str | None, source: str | None) -> exp.
     if target == type_names.TIME and source == type_names.TIMESTAMPTZ:
         return cast(value, "TIMESTAMP")
     if source == type_names.TEXT and target in type_names.INTEGERS:
-        # DuckDB would round a decimal.
-        return call("regexp_replace", value, *map(exp.Literal.string, ("^(.*[.eE].*)$", r"\1 (no integer)")))
+        return filled(_WITHOUT_DECIMALS.format("_0"), value)
+    if source == f"{type_names.TEXT}[]" and (target or "").removesuffix("[]") in type_names.INTEGERS:
+        return filled(f"list_transform(_0, lambda s: {_WITHOUT_DECIMALS.format('s')})", value)
     if source == type_names.TEXT and (target == type_names.DATE or node.to.is_type(*_TIMESTAMPS)):
         return checked_time_texts(value)
     return value
 
-
-_TIMESTAMPS = (exp.DType.TIMESTAMP, exp.DType.TIMESTAMPNTZ, exp.DType.TIMESTAMPTZ)
 
 RULES = Rules(nodes={}, typed={exp.Cast: _cast})

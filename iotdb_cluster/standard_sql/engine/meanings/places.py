@@ -57,6 +57,9 @@ _BY_POSITION = {
     ("to_char", 2): (TIMESTAMPTZ, TEXT),
     **dict.fromkeys((("date_part", 2), ("date_trunc", 2), ("timezone", 2)), (TEXT, TIMESTAMPTZ)),
     ("date_trunc", 3): (TEXT, TIMESTAMPTZ, TEXT),
+    ("substr", 2): (TEXT, INTEGER),
+    ("substr", 3): (TEXT, INTEGER, INTEGER),
+    **dict.fromkeys((("gcd", 2), ("lcm", 2)), (BIGINT, BIGINT)),
     ("make_date", 3): (INTEGER,) * 3,
     ("make_timestamptz", 6): (*[INTEGER] * 5, DOUBLE),
     ("make_timestamptz", 7): (*[INTEGER] * 5, DOUBLE, TEXT),
@@ -107,6 +110,9 @@ def _in_other_nodes(node: exp.Expr, types: Types) -> Iterator[Place]:
         yield from _in_frame(node, types)
     elif isinstance(node, exp.Substring) and node.args.get("length"):
         yield from _fixed([node.args.get("start"), node.args["length"]], INTEGER)
+    elif isinstance(node, exp.ArrayPosition | exp.ArrayAppend | exp.ArrayPrepend | exp.ArrayRemove):
+        array = types.of(node.this)
+        yield from _fixed([node.expression], array and array.removesuffix("[]"))
     elif isinstance(node, exp.Values):
         for cells in zip(*[row.expressions for row in node.expressions], strict=False):
             yield from _alike(cells, types)

@@ -85,6 +85,8 @@ RULES = Rules(
         **dict.fromkeys((exp.RegexpLike, exp.RegexpILike, exp.RegexpReplace), _regular_expression),
     },
     functions={
+        ("substr", 2): lambda text, start: _substring(exp.Substring(this=text, start=start)),
+        ("substr", 3): lambda text, start, length: _substring(exp.Substring(this=text, start=start, length=length)),
         ("regexp_matches", 2): _all_matches,
         ("regexp_matches", 3): _all_matches,
         ("regexp_split_to_array", 2): lambda text, by: call("regexp_split_to_array", text, _with_all_letters(by)),

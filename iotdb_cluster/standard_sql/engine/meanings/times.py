@@ -89,6 +89,8 @@ def _sum_or_difference(node: exp.Add | exp.Sub, types: Types) -> exp.Expr:
         sign = "+" if isinstance(node, exp.Add) else "-"
         template = f"t {sign} \"date_trunc\"('day', i) {sign} (i - \"date_trunc\"('day', i))"
         return evaluated_once(template, t=left, i=right)
+    if kinds == (type_names.DATE, type_names.DATE):
+        return cast(node, "INTEGER")
     are_times = set(kinds) <= {type_names.DATE, *type_names.TIMESTAMPS}
     if isinstance(node, exp.Sub) and are_times and type_names.TIMESTAMPTZ in kinds:
         # DuckDB subtracts times by the calendar, so that a day of 23 hours would count as 24.
@@ -122,6 +124,8 @@ def _make_interval(node: exp.Anonymous, types: Types) -> exp.Expr:
 
 def _interval(node: exp.Interval) -> exp.Expr:
     """sqlglot splits `'2 mons'` into a number and a keyword, but DuckDB knows more units in a string."""
+    if node.this is None:
+        raise unsupported("a cast to an interval takes no field: put the unit in the string, as in '5 minutes'")
     if node.this.is_string and isinstance(node.unit, exp.Var) and NUMBER.fullmatch(node.name):
         return exp.Interval(this=exp.Literal.string(f"{node.name} {node.unit.name}"))
     return node
@@ -194,6 +198,18 @@ def _at_time_zone(node: exp.AtTimeZone) -> exp.Expr:
     return call("timezone", checked_zone(node.args["zone"]), node.this)
 
 
+def _times_in_json(node: exp.Anonymous, types: Types) -> exp.Expr:
+    """JSON has times in ISO 8601."""
+
+    def written(value: exp.Expr) -> exp.Expr:
+        if types.of(value) not in type_names.TIMESTAMPS:
+            return value
+        return filled(r"regexp_replace(replace(CAST(_0 AS TEXT), ' ', 'T'), '([-+]\d\d)$', '\1:00')", value)
+
+    node.set("expressions", [written(value) for value in node.expressions])
+    return node
+
+
 def _first_or_last(node: exp.First | exp.Last) -> exp.Expr:
     """TimescaleDB's `first(value, time)` and `last(value, time)`."""
     if node.expression is None:
@@ -225,6 +241,8 @@ RULES = Rules(
         exp.Sub: _sum_or_difference,
         exp.Div: _division,
         "make_interval": _make_interval,
+        "json_build_object": _times_in_json,
+        "json_build_array": _times_in_json,
         exp.ExplodingGenerateSeries: _dates_as_instants,
         exp.AtTimeZone: _dates_as_instants,
         **dict.fromkeys(("date_trunc", "date_bin", "timezone"), _dates_as_instants),

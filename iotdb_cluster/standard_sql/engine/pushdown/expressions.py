@@ -6,7 +6,7 @@ from iotdb_cluster.standard_sql.engine.templates import function_name, without_p
 
 _PURE_FUNCTIONS = frozenset(
     {"date_bin", "date_part", "date_trunc", "time_bucket", "to_char", "to_date", "to_timestamp", "timezone"}
-    | {"make_date", "make_timestamptz", "epoch_ms", "btrim", "unhex"}
+    | {"make_date", "make_timestamptz", "epoch_ms", "btrim", "make_interval", "substr", "unhex"}
 )
 """Of the functions that sqlglot does not know, these are scalar, and give the same result for the same arguments."""
 
