@@ -42,7 +42,7 @@ class History:
 
     def life_of_sender(self):
         yield 0.1  # Its first step creates the pipe.
-        if self.has_ttl and self.edge.leader().node.cluster.state.pipes:
+        if self.has_ttl and not self.edge.leader().node.cluster.state.ttls:
             self.edge.sql(f"SET TTL TO {SOURCE} {TTL_MS}")
         while self.steps_left:
             self.steps_left -= 1
