@@ -11,8 +11,8 @@ from duckdb.sqltypes import DuckDBPyType
 
 from iotdb_cluster.standard_sql.engine.meanings.translation import MACROS
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
-from iotdb_cluster.standard_sql.engine.zones import duckdb_zone
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.posix_zones import duckdb_zone
 
 _MEANINGS = """
     SET GLOBAL integer_division = true;

@@ -1,28 +1,25 @@
 """The time zones of connections."""
 
-import re
-from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime
 from functools import cache
 from math import gcd
 from zoneinfo import ZoneInfo, available_timezones
 
 from iotdb_cluster.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.posix_zones import OFFSET_ZONE, fixed_zone
 
 _REGULAR_YEARS = range(2012, 2040)
 
 REGULAR_SINCE_US = int(datetime(_REGULAR_YEARS.start, 1, 1, tzinfo=UTC).timestamp()) * SECOND_US
 """Before this time, some zones had offsets with seconds, or changed their clocks a minute after midnight."""
 
-_OFFSET = re.compile(r"(?i)(?:GMT|UTC)?([-+])(0?[0-9]|1[0-5]):([0-5][0-9])")
-"""A zone without a name, as JDBC sends it. As in POSIX, it counts to the west: GMT-05:30 is the time of India."""
-
 
 def zone_named(name: str) -> str:
     """The proper spelling of the name of a zone. Raises `PgError`."""
     if name.upper() in ("UTC", "Z"):
         return "UTC"
-    if (offset := _OFFSET.fullmatch(name)) is not None:
+    if (offset := OFFSET_ZONE.fullmatch(name)) is not None:
         return f"GMT{offset[1]}{offset[2]:0>2}:{offset[3]}"
     found = _zones().get(name.lower())
     if found is None:
@@ -33,23 +30,10 @@ def zone_named(name: str) -> str:
     return found
 
 
-def zone_info(name: str) -> tzinfo:
-    """`name` is a result of `zone_named`."""
-    if (offset := _OFFSET.fullmatch(name)) is None:
-        return ZoneInfo(name)
-    distance = timedelta(hours=int(offset[2]), minutes=int(offset[3]))
-    return timezone(distance if offset[1] == "-" else -distance)
-
-
-def duckdb_zone(name: str) -> str:
-    """DuckDB counts an offset to the east."""
-    return name.translate(str.maketrans("+-", "-+")) if _OFFSET.fullmatch(name) else name
-
-
 @cache
 def zone_step_us(name: str) -> int:
     """Since `REGULAR_SINCE_US`, the days of a zone begin, and its clocks change, at multiples of this length."""
-    zone = zone_info(name)
+    zone = fixed_zone(name) or ZoneInfo(name)
     seasons = [datetime(year, month, 1, tzinfo=UTC) for year in _REGULAR_YEARS for month in (1, 7)]
     offsets = {int(offset.total_seconds()) for each in seasons if (offset := each.astimezone(zone).utcoffset())}
     return gcd(HOUR_US, *[offset * SECOND_US for offset in offsets]) if name != "UTC" else DAY_US

@@ -1,13 +1,14 @@
 """Dates, times and intervals as PostgreSQL writes them with the styles `ISO` and `postgres`."""
 
 from datetime import UTC, datetime, timedelta, tzinfo
+from zoneinfo import ZoneInfo
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.standard_sql.engine.zones import zone_info
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.posix_zones import fixed_zone
 
 SECOND_US = 1_000_000
 DAY_S = 86_400
@@ -32,7 +33,7 @@ def timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
     finite = _finite(numbers, per_day=DAY_S * SECOND_US)
     if times.type.tz is None:
         return _with_infinities(_clock_texts(finite), numbers)
-    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, zone_info(time_zone))
+    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, fixed_zone(time_zone) or ZoneInfo(time_zone))
     distinct, positions = np.unique(offsets_s, return_inverse=True)
     suffixes = pa.array(map(_offset_text, distinct.tolist()), pa.string()).take(positions)
     local = _clock_texts(pc.add(finite, offsets_s * SECOND_US))

@@ -1,0 +1,20 @@
+"""Time zones of standard SQL that are offsets from UTC. Both its engine and the gateway need them."""
+
+import re
+from datetime import timedelta, timezone
+
+OFFSET_ZONE = re.compile(r"(?i)(?:GMT|UTC)?([-+])(0?[0-9]|1[0-5]):([0-5][0-9])")
+"""A zone without a name, as JDBC sends it. As in POSIX, it counts to the west: GMT-05:30 is the time of India."""
+
+
+def fixed_zone(name: str) -> timezone | None:
+    """None for a zone with a name."""
+    if (offset := OFFSET_ZONE.fullmatch(name)) is None:
+        return None
+    distance = timedelta(hours=int(offset[2]), minutes=int(offset[3]))
+    return timezone(distance if offset[1] == "-" else -distance)
+
+
+def duckdb_zone(name: str) -> str:
+    """DuckDB counts an offset to the east."""
+    return name.translate(str.maketrans("+-", "-+")) if OFFSET_ZONE.fullmatch(name) else name
