@@ -536,14 +536,40 @@ def test_an_operator_sees_which_nodes_are_lost(visit: Visit, tmp_path: Path) -> 
         expect(page.locator(".health")).to_have_text("healthy")
         expect(page.locator(".node-card .lamp.good")).to_have_count(3)
         http.post("/rest/v2/nonQuery", {"sql": "CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM=2"})
-        expect(page.locator(".databases tbody tr", has_text="root.plant").locator(".member")).to_have_count(2)
+        regions = page.locator(".databases tbody tr", has_text="root.plant").locator(".region")
+        expect(regions).to_have_count(2)
+        expect(regions.locator(".member")).to_have_count(6)
+        expect(page.locator(".zones")).to_contain_text(f"All nodes are in the zone {IP}")
         nodes[2].stop()
         address = ":".join(map(str, nodes[2].meta_address))
         expect(page.locator(".health")).to_have_text("degraded (2 of 3 nodes)")
         expect(page.get_by_role("alert")).to_contain_text(f"{address} does not respond")
-        expect(page.locator(".member.down")).to_have_text([f"{address} down"] * 4)
+        expect(page.locator(".groups .member.down")).to_have_text([f"{address} down"] * 4)
+        expect(regions.locator(".member.down")).to_have_text([f"{address} down"] * 2)
         nodes[1].stop()
         expect(page.locator(".health")).to_have_text("unavailable (1 of 3 nodes)")
+
+
+def test_the_cluster_page_names_nodes_by_address_and_uses_plain_words(visit: Visit, http: Http) -> None:
+    def during_a_removal(route: Route) -> None:
+        state = route.fetch().json()
+        cluster, (node,) = state["cluster"], state["cluster"]["nodes"]
+        other = node | {"identifier": 77, "ip": "fd00::7", "meta_port": 9003, "alive": False, "state": "leaving"}
+        move = {"source": 77, "target": node["identifier"], "slots": 5, "state": "fenced", "copies": []}
+        problem = {"kind": "group_not_committing", "severity": "fault", "message": "The group 'data 77' is stuck."}
+        cluster |= {"nodes": [node, other], "change": "node 77 is leaving", "moves": [move], "problems": [problem]}
+        state["members"]["data 77"] = [77]
+        route.fulfill(json=state)
+
+    page = visit(http, "/#cluster")
+    page.route("**/api/cluster", during_a_removal)
+    expect(page.locator(".tiles")).to_contain_text("node [fd00::7]:9003 is leaving")
+    expect(page.get_by_role("alert")).to_contain_text("The group 'data of [fd00::7]:9003' is stuck.")
+    expect(page.locator(".node-card.down")).to_contain_text("being removed")
+    expect(page.locator(".moves")).to_contain_text("finishing, while its writes wait")
+    expect(page.locator(".groups tbody tr", has_text="data of [fd00::7]:9003")).to_contain_text("none")
+    assert None is re.search(r"(?i)fenced|learner|\bterm\b|slot", page.locator("main").inner_text())
+    page.unroute_all(behavior="wait")
 
 
 def test_a_phone_has_everything_within_its_width(visit: Visit, http: Http, machine: str) -> None:

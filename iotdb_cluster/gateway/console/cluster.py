@@ -1,18 +1,19 @@
 """The state of the whole cluster, from the reports of all nodes that respond."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict, replace
 
 from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.client.admin.health.checks import OUTAGES
 from iotdb_cluster.client.admin.health.problem import Problem
+from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.status import status_of
 from iotdb_cluster.gateway.monitoring import READY
 from iotdb_cluster.gateway.requests import Call
 from iotdb_cluster.gateway.surveys import Surveyor
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import Report, group_name
+from iotdb_cluster.types.report import group_name
 
 LOGIN_TIMEOUT_MS = 5_000
 
@@ -35,7 +36,7 @@ def overview(surveyor: Surveyor, call: Call) -> Response:
         for node, report in survey.reports.items()
     }
     health = {"state": _state(status.problems), "problems": [problem.message for problem in status.problems]}
-    members = _members(survey.reports.values())
+    members = _members(survey)
     return JSONResponse({"cluster": status.as_json(), "nodes": nodes, "members": members, "health": health})
 
 
@@ -45,8 +46,10 @@ def _state(problems: Sequence[Problem]) -> str:
     return "degraded" if problems else "healthy"
 
 
-def _members(reports: Iterable[Report]) -> dict[str, Sequence[NodeId]]:
-    """The members of each group, including those that do not respond."""
+def _members(survey: Survey) -> dict[str, Sequence[NodeId]]:
+    """The members of each group, including those that do not respond, even if none of them does."""
+    reports = survey.reports.values()
+    recorded = {group_name(header): members for header, members in survey.newest.group_members.items()}
     # The view of the member that has applied the most comes last, and wins.
     views = sorted((group for report in reports for group in report.groups), key=lambda group: group.last_applied)
-    return {group_name(group.header): sorted({*group.members, *group.learners}) for group in views}
+    return {**recorded, **{group_name(group.header): sorted({*group.members, *group.learners}) for group in views}}

@@ -9,6 +9,10 @@ const BADGE_REFRESH_MS = 5000;
 const DATABASES_SHOWN = 20;
 const TIMEOUT_MS = 20000; // A gateway that hangs must not leave the badge green.
 
+// The words of the API, in those of an operator.
+const NODE_STATES = { voter: "", joining: "being added", learner: "being added", leaving: "being removed" };
+const MOVE_STATES = { copying: "copying", fenced: "finishing, while its writes wait", moved: "done, cleaning up", "given up": "aborted, cleaning up" };
+
 let latest = null; // the last response of the gateway, or {error}
 let previous = null;
 let onUpdate = null;
@@ -24,7 +28,7 @@ export async function watchCluster(badge, signal) {
     const nodes = now.cluster?.nodes ?? [];
     const alive = nodes.filter((node) => node.alive).length;
     badge.className = `health ${state}`;
-    badge.title = problems.join("\n");
+    badge.title = problems.map(withGroupNames).join("\n");
     badge.lastChild.replaceChildren(state, alive < nodes.length ? h("small", {}, ` (${alive} of ${nodes.length} nodes)`) : "");
     onUpdate?.();
     await new Promise((wake) => { setTimeout(wake, onUpdate ? PAGE_REFRESH_MS : BADGE_REFRESH_MS); });
@@ -41,6 +45,22 @@ export function clusterPage(place, signal) {
   onUpdate();
 }
 
+// The address of a node. While it is replaced, two nodes may have one address; then the identifier tells them apart.
+function nameOf(id) {
+  const addressOf = ({ ip, meta_port }) => `${ip.includes(":") ? `[${ip}]` : ip}:${meta_port}`;
+  const nodes = latest?.cluster?.nodes ?? [];
+  const found = nodes.find((node) => node.identifier === Number(id));
+  if (!found) return String(id);
+  return nodes.some((node) => node !== found && addressOf(node) === addressOf(found)) ? `${addressOf(found)} #${id}` : addressOf(found);
+}
+
+// Messages name nodes and groups by identifier. Identifiers in commands stay as they are.
+const withGroupNames = (text) => text.replace(/\b(data(?: group)?) (\d+)\b/g, (whole, word, id) => (nameOf(id) === id ? whole : `${word} of ${nameOf(id)}`));
+const withNames = (text) => withGroupNames(text).replace(/\bnode (\d+)\b/g, (_, id) => `node ${nameOf(id)}`);
+
+const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
+const hint = (text) => h("p", { class: "hint" }, text);
+
 const sum = (node, name, chosen = () => true) => (node?.samples ?? []).filter((sample) => sample.name === name && chosen(sample.labels)).reduce((all, sample) => all + (sample.counts.length ? sample.counts.reduce((a, b) => a + b, 0) : sample.value), 0);
 
 function draw(place, now, previous) {
@@ -50,80 +70,89 @@ function draw(place, now, previous) {
   const calls = (node) => sum(node, "call_seconds", ({ service }) => service === "ClientExtension");
   const alive = cluster.nodes.filter((node) => node.alive).length;
   const isLed = (group) => group.leader in nodes;
-  const nameOf = (id) => { const found = cluster.nodes.find((node) => node.identifier === id); return found ? `${found.ip}:${found.meta_port}` : String(id); };
+  // The status lacks a group if none of its members responds.
+  const silentGroups = Object.keys(members).filter((name) => !cluster.groups.some((group) => group.group === name));
+  const groups = [...cluster.groups, ...silentGroups.map((name) => ({ group: name, leader: null, members: [] }))];
   const member = (group, id) => {
     const found = group.members.find(({ node }) => node === id);
-    const note = !(id in nodes) ? " down" : found?.applied < group.commit ? ` −${number(group.commit - found.applied)}` : "";
+    const note = !(id in nodes) ? " down" : found?.applied < group.commit ? ` ${number(group.commit - found.applied)} behind` : "";
     return h("span", { class: `member ${id in nodes ? found?.role ?? "" : "down"}` }, nameOf(id), note);
   };
+  const replica = (id) => h("span", { class: `member ${id in nodes ? "" : "down"}` }, nameOf(id), id in nodes ? "" : " down");
+  const replicasOf = (header) => (members[`data ${header}`] ?? []).map(replica);
+  const isMoving = cluster.slots_to_move > 0 || cluster.moves.length > 0;
   const tile = (name, value, note = "") => h("div", { class: "card tile" }, h("small", {}, name), h("b", {}, value), h("span", {}, note));
   const total = (count) => { const rates = Object.keys(nodes).map((id) => rate(id, count)); return rates.some((each) => each !== null) ? rates.reduce((a, b) => a + (b ?? 0), 0) : null; };
   const databases = Object.entries(cluster.databases).sort(([, a], [, b]) => sizeOf(b) - sizeOf(a));
   place.replaceChildren(h("div", {},
     h("h1", {}, cluster.cluster_name === "default" ? "Cluster" : cluster.cluster_name),
-    problemList(cluster.problems),
+    problemList(cluster.problems, cluster.change ? "No problems. A change is under way: keep all nodes running." : undefined),
     h("div", { class: "tiles" },
       tile("Nodes", `${alive} of ${cluster.nodes.length}`, alive === cluster.nodes.length ? "all respond" : "respond"),
-      tile("Groups", `${cluster.groups.filter(isLed).length} of ${cluster.groups.length}`, "have a leader"),
+      tile("Groups", `${groups.filter(isLed).length} of ${groups.length}`, "have a leader"),
       tile("Requests", total(calls) === null ? "…" : `${number(Math.round(total(calls)))}/s`, "from clients"),
-      tile("Rebalancing", cluster.slots_to_move ? `${number(cluster.slots_to_move)} slots` : cluster.change ? "pending" : "none", cluster.change ?? "no data is moving")),
+      tile("Rebalancing", isMoving ? "running" : cluster.change ? "pending" : "none", withNames(cluster.change ?? "no data is moving"))),
+    cluster.change?.includes("slot") ? hint("A slot is a small share of the cluster's data. Slots move between groups until the nodes are even.") : null,
     h("h2", {}, "Nodes"),
+    cluster.zone_verdict ? h("p", { class: "hint zones" }, sentence(cluster.zone_verdict), " A zone is whatever fails together, such as a machine or a room.") : null,
     h("div", { class: "nodes" }, cluster.nodes.map((node) => nodeCard(node, nodes[node.identifier], cluster, rate, calls))),
     databases.length ? h("h2", {}, databases.length > DATABASES_SHOWN ? `The largest of ${number(databases.length)} databases` : "Databases") : null,
-    databases.length ? databaseTable(databases.slice(0, DATABASES_SHOWN), nameOf) : null,
-    cluster.moves.length ? h("h2", {}, "Moving slots") : null,
-    cluster.moves.length ? moveTable(cluster.moves, nameOf) : null,
+    databases.length ? hint("A region is the part of a database that one data group stores. Each member of that group has a replica of it.") : null,
+    databases.length ? databaseTable(databases.slice(0, DATABASES_SHOWN), replicasOf) : null,
+    cluster.moves.length ? h("h2", {}, "Moving data") : null,
+    cluster.moves.length ? moveTable(cluster.moves) : null,
     h("h2", {}, "Groups"),
-    listing(["Group", "Leader", { number: "Term" }, { number: "Committed" }, "Members and their lag"], cluster.groups.map((group) => [
-      group.group === "meta" ? "meta" : `data of ${nameOf(group.header)}`,
+    hint("A group works while most of its members respond. The meta group stores nodes, databases and users. Each data group is named after one node."),
+    listing(["Group", "Leader", { number: "Log entries" }, "Members"], groups.map((group) => [
+      withGroupNames(group.group),
       isLed(group) ? nameOf(group.leader) : h("b", { class: "problem" }, "none"),
-      group.term,
-      number(group.commit),
+      group.commit === undefined ? "–" : number(group.commit),
       members[group.group].map((id) => member(group, id)),
-    ]))));
+    ]), "groups")));
 }
 
-function moveTable(moves, nameOf) {
+function moveTable(moves) {
   const progress = (move) => {
     if (move.state === "copying" && !move.copies.length) return "the source prepares its files";
     const [copied, all] = ["copied_bytes", "total_bytes"].map((name) => move.copies.reduce((a, copy) => a + copy[name], 0));
     return [h("progress", { max: all || 1, value: copied }), ` ${bytes(copied)}`];
   };
-  const rows = moves.map((move) => [nameOf(move.source), nameOf(move.target), move.slots, move.state, progress(move)]);
-  return listing(["From", "To", { number: "Slots" }, "State", "Copied"], rows);
+  const rows = moves.map((move) => [`data of ${nameOf(move.source)}`, `data of ${nameOf(move.target)}`, MOVE_STATES[move.state] ?? move.state, progress(move)]);
+  return listing(["From group", "To group", "State", "Copied"], rows, "moves");
 }
 
-export function problemList(problems) {
-  if (!problems.length) return h("p", { class: "card fine" }, "Everything is in order.");
-  const row = ({ kind, severity, message }) => h("li", { class: `card ${severity}` }, h("b", {}, severity), h("span", {}, message), h("code", {}, kind));
+export function problemList(problems, ifNone = "Everything is in order.") {
+  if (!problems.length) return h("p", { class: "card fine" }, ifNone);
+  const row = ({ kind, severity, message }) => h("li", { class: `card ${severity}` }, h("b", {}, severity), h("span", {}, withGroupNames(message)), h("code", {}, kind));
   return h("ul", { class: "problems", role: "alert" }, problems.map(row));
 }
 
 const sizeOf = (database) => Object.values(database.region_bytes).reduce((a, b) => a + b, 0);
 
-function databaseTable(databases, nameOf) {
+function databaseTable(databases, replicasOf) {
   const rows = databases.map(([path, each]) => [
     path,
     bytes(sizeOf(each)),
     each.moving_bytes ? bytes(each.moving_bytes) : "–",
-    Object.entries(each.region_bytes).map(([header, size]) => h("span", { class: "member" }, `${nameOf(Number(header))} · ${bytes(size)}`)),
+    Object.entries(each.region_bytes).map(([header, size]) => h("div", { class: "region" }, `${bytes(size)} on `, replicasOf(header))),
   ]);
-  return listing(["Database", { number: "Size" }, { number: "Still to move" }, "Regions, by data group"], rows, "databases");
+  return listing(["Database", { number: "Size" }, { number: "Still to move" }, "Regions and their replicas"], rows, "databases");
 }
 
 function nodeCard(node, own, cluster, rate, calls) {
   const fact = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
   const leads = cluster.groups.filter((group) => group.leader === node.identifier).length;
-  const head = h("header", {}, h("i", { class: `lamp ${node.alive ? "good" : "bad"}` }), h("b", {}, `${node.ip}:${node.meta_port}`), h("small", {}, node.state === "voter" ? "" : node.state));
-  if (!own) return h("div", { class: "card node-card down" }, head, h("p", {}, node.silent_s === null ? "Does not respond." : `Has not responded for ${Math.round(node.silent_s)} s.`));
+  const head = h("header", {}, h("i", { class: `lamp ${node.alive ? "good" : "bad"}` }), h("b", {}, nameOf(node.identifier)), h("small", {}, NODE_STATES[node.state] ?? node.state));
+  const identity = [fact("Zone", node.zone), fact("Identifier", String(node.identifier))];
+  if (!own) return h("div", { class: "card node-card down" }, head, h("p", {}, node.silent_s === null ? "Does not respond." : `Has not responded for ${Math.round(node.silent_s)} s.`), h("dl", {}, identity));
   const id = node.identifier;
   const busy = rate(id, (each) => sum(each, "process_cpu_seconds_total"));
   const sync = own.samples.find((sample) => sample.name === "log_sync_seconds");
   const syncs = sync ? sync.counts.reduce((a, b) => a + b, 0) : 0;
   return h("div", { class: "card node-card" }, head, h("dl", {},
+    identity,
     fact("Client port", node.client_port),
     fact("Leads", `${leads} ${leads === 1 ? "group" : "groups"}`),
-    fact("Slots", number(node.slots)),
     fact("Data", `${bytes(node.data_bytes)} (${Math.round(node.share * 100)} %)`),
     fact("Requests", rate(id, calls) === null ? "…" : `${number(Math.round(rate(id, calls)))}/s`),
     fact("CPU", busy === null ? "…" : `${Math.round(busy * 100)} %`),
