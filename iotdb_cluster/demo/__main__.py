@@ -14,10 +14,11 @@ from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.demo.disaster import disaster
 from iotdb_cluster.demo.grow_and_shrink import grow_and_shrink
 from iotdb_cluster.demo.load_and_lose import NODE_COUNT, load_and_lose
+from iotdb_cluster.demo.two_sites import two_sites
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.examples import EXAMPLES
 
-SCENES = {"load-and-lose": load_and_lose, "grow-shrink": grow_and_shrink, "disaster": disaster}
+SCENES = {"load-and-lose": load_and_lose, "grow-shrink": grow_and_shrink, "disaster": disaster, "two-sites": two_sites}
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
@@ -25,8 +26,11 @@ app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_mar
 @app.command(context_settings={"help_option_names": ["-h", "--help"]})
 def demo(
     scene: Annotated[
-        Literal["load-and-lose", "grow-shrink", "disaster"],
-        typer.Option(help="grow-shrink adds and removes nodes; disaster restores from a backup and from one survivor."),
+        Literal["load-and-lose", "grow-shrink", "disaster", "two-sites"],
+        typer.Option(
+            help="grow-shrink adds and removes nodes; disaster restores from a backup and from one survivor; "
+            "two-sites pipes a station's data over a link that fails."
+        ),
     ] = "load-and-lose",
     keep: Annotated[bool, typer.Option("--keep", help="Leave the cluster running.")] = False,
     directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="For the cluster and the plot.")] = Path(
