@@ -16,7 +16,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
-from iotdb_cluster.import_export.new_files import write_file
+from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.settings import Settings
@@ -147,7 +147,7 @@ def _show_when_serving(settings: Settings, console: str) -> None:
 
 
 def _write_pid(path: Path) -> None:
-    write_file(path, b"%d\n" % os.getpid())
+    write_file(path, b"%d\n" % os.getpid(), is_durable=False)
 
 
 def _remove_own(path: Path) -> None:

@@ -11,6 +11,7 @@ import structlog
 from structlog.typing import Processor
 
 from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.new_files import make_directories
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.text_log import text_renderers
 from iotdb_cluster.types.sizes import MIB
@@ -60,7 +61,7 @@ def _renderers(as_text: bool, stream: TextIO) -> list[Processor]:
 def _file_handler(settings: Settings) -> RotatingFileHandler:
     path = Path(settings.data_dir, settings.log_file)
     try:
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_directories(path.parent)
         return RotatingFileHandler(
             path, maxBytes=settings.log_file_max_mb * MIB, backupCount=settings.log_file_keep_count, encoding="utf-8"
         )

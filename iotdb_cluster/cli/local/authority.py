@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.import_export.new_files import write_file
+from iotdb_cluster.new_files import write_file
 from iotdb_cluster.tls import VALID_DAYS
 
 AUTHORITY_DAYS = 7_300
@@ -67,7 +67,7 @@ class Authority:
             extensions.append(x509.SubjectAlternativeName([_alternative_name(name) for name in names]))
         ends = min(self._ends, datetime.now(UTC) + _time_left(days))
         kind = "node" if hosts else "client"
-        write_file(directory / "ca.pem", self.ca_file.read_bytes(), 0o644, is_durable=True)
+        write_file(directory / "ca.pem", self.ca_file.read_bytes(), 0o644)
         self._create(directory / f"{kind}.pem", _name(client or hosts[0]), _new_key(), ends, extensions)
         return f"wrote ca.pem, {kind}.pem and {kind}.key in {directory}, valid until {ends:%Y-%m-%d}"
 
@@ -97,8 +97,8 @@ class Authority:
             builder = builder.add_extension(extension, critical=False)
         certificate = builder.sign(self._key, hashes.SHA256()).public_bytes(_PEM)
         private = key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        write_file(file.with_suffix(".key"), private, 0o600, is_durable=True)
-        write_file(file, certificate, 0o644, is_durable=True)
+        write_file(file.with_suffix(".key"), private, 0o600)
+        write_file(file, certificate, 0o644)
 
 
 def _time_left(days: int) -> timedelta:

@@ -22,6 +22,7 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
 from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
+from iotdb_cluster.new_files import make_directories, sync_directory
 from iotdb_cluster.node.config import load, sql_port_notice
 from iotdb_cluster.settings import SeedNode, Settings, seed_nodes_text
 from iotdb_cluster.types.identity import Node, NodeId, address_text
@@ -115,7 +116,7 @@ class BackgroundNode:
         return f"warning: HTTP is not served on port {self.settings.http_port}; see {self.directory}/log/gateway.log"
 
     def _run(self, *options: str) -> subprocess.Popen[bytes]:
-        (self.directory / "log").mkdir(parents=True, exist_ok=True)
+        make_directories(self.directory / "log")
         self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
         return spawn_node(self.conf, self.directory / OUTPUT_FILE, *options, detached=True)
 
@@ -277,9 +278,11 @@ class BackgroundNode:
         aside = self.directory / (f"{name}-{taken}" if taken else name)
         with (self.directory / LOCK_FILE).open("ab") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            aside.mkdir()
+            make_directories(aside)
             for each in names:
                 (self.directory / each).rename(aside / each)
+            sync_directory(aside)
+            sync_directory(self.directory)
         return aside
 
 

@@ -26,9 +26,9 @@ from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
-from iotdb_cluster.import_export.new_files import write_file
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.identity import IdentityStore
+from iotdb_cluster.new_files import make_directories, write_file
 from iotdb_cluster.node import gateway
 from iotdb_cluster.node.config import load
 from iotdb_cluster.node.supervisor import log_kept
@@ -170,7 +170,7 @@ class LocalCluster:
         if node_count < 1:
             raise StartRefused(f"nodes = {node_count}: must be 1 or more")
         directory = directory.resolve()
-        directory.mkdir(parents=True, exist_ok=True)
+        make_directories(directory)
         with ExitStack() as on_error:
             _lock(directory, on_error)
             nodes = remembered_nodes(directory)
@@ -367,9 +367,8 @@ class LocalCluster:
             **self.settings,
             **(own or {}),
         }
-        (node.directory / "conf").mkdir(parents=True, exist_ok=True)
         text = yaml.safe_dump(values, sort_keys=False)
-        (node.directory / "conf" / "iotdb-cluster.yaml").write_text(text, encoding="utf-8")
+        write_file(node.directory / "conf" / "iotdb-cluster.yaml", text.encode())
         with suppress(StartRefused):  # The node reports an invalid configuration when it starts.
             remember_configuration(load(node.directory / "conf", to_start=False).settings)
         remember_secret([(node.ip, node.meta_port), (node.ip, node.data_port)], self.secret)
@@ -382,8 +381,7 @@ def secret_of(directory: Path) -> str:
     """The secret in a cluster's directory; a new one for a new cluster."""
     file = directory / SECRET_FILE
     if not file.exists():
-        file.touch(mode=0o600)
-        file.write_text(f"{new_secret()}\n", encoding="ascii")
+        write_file(file, f"{new_secret()}\n".encode(), 0o600)
     return file.read_text(encoding="ascii").strip()
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.import_export.new_files import write_file
+from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
 from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_text

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
 
@@ -21,6 +22,5 @@ def conf_to_start(*, single: bool) -> Path:
         return CONFIGURED
     conf = single_conf()
     if not files_in(conf):
-        conf.mkdir(parents=True, exist_ok=True)
-        (conf / YAML_NAME).write_text(as_yaml(SETTINGS), encoding="utf-8")
+        write_file(conf / YAML_NAME, as_yaml(SETTINGS).encode())
     return conf

@@ -17,6 +17,7 @@ from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.import_export.exporter.formats import PARQUET, WRITERS
 from iotdb_cluster.import_export.guard import guarded_tables
+from iotdb_cluster.new_files import synced
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.wording import plural
@@ -149,7 +150,7 @@ class Statements:
     def _show(self, result: Result) -> int:
         if self._shape == TABLE:
             if self._output is not None:
-                with self._output.open("w", encoding="utf-8") as text_file:
+                with synced(self._output.open("w", encoding="utf-8")) as text_file:
                     return show_table(result, Console(file=text_file))
             if self._go_on is None:
                 return show_table(result, self._console)
@@ -157,7 +158,7 @@ class Statements:
         write, rows = WRITERS[self._shape], (result.schema, result.tables())
         rows = guarded_tables(*rows) if self._guard else rows
         if self._output is not None:
-            with self._output.open("wb") as file:
+            with synced(self._output.open("wb")) as file:
                 return write(*rows, file)
         if self._shape == PARQUET and sys.stdout.isatty():
             raise CommandRefused("cannot write Parquet to a terminal; use --output FILE")

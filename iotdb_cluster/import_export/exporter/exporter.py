@@ -20,8 +20,8 @@ from iotdb_cluster.import_export.binary_columns import joined, with_binary
 from iotdb_cluster.import_export.exporter.formats import CSV, PARQUET, WRITERS, is_part, with_types
 from iotdb_cluster.import_export.exporter.mixed_types import split_by_types
 from iotdb_cluster.import_export.guard import guarded_tables
-from iotdb_cluster.import_export.new_files import write_file
 from iotdb_cluster.import_export.tool_form import write_tool_csv
+from iotdb_cluster.new_files import make_directories, sync_directory, sync_file, synced, write_file
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_text
 from iotdb_cluster.types.paths import split_series, stored_path
@@ -68,9 +68,10 @@ class Parts:
 
     def add(self, table: pa.Table) -> None:
         """Write one more part. After a crash it is either complete or not there."""
-        self.directory.mkdir(exist_ok=True)
+        make_directories(self.directory)
         state = self.state
-        pa.parquet.write_table(table, self._path(state.parts))
+        with synced(self._path(state.parts).open("wb")) as out:
+            pa.parquet.write_table(table, out)
         last = table.column(0)[-1].cast(pa.int64()).as_py() if table.schema.names[:1] == [TIME] else None
         self.state = State(state.source, columns_of(table.schema), state.rows + len(table), state.parts + 1, last)
         write_file(self.directory / STATE_FILE, json.dumps(asdict(self.state)).encode())
@@ -141,10 +142,13 @@ def export_query(
     try:
         with unfinished.open("wb") as out:
             rows = write(labelled, tables, out)
+            sync_file(out)
     except BaseException:
         unfinished.unlink(missing_ok=True)
         raise
     os.replace(unfinished, target)
+    # The user may drop the database next, which is durable at once.
+    sync_directory(target.parent)
     parts.remove()
     return rows
 

@@ -21,7 +21,7 @@ from iotdb_cluster.import_export.importer.layout import ImportOptions, printable
 from iotdb_cluster.import_export.importer.line_file import LineFile, Piece
 from iotdb_cluster.import_export.importer.reader import Reader, Rows, Values, all_rows
 from iotdb_cluster.import_export.importer.sources.table import BadRow, ignore_row
-from iotdb_cluster.import_export.new_files import write_file
+from iotdb_cluster.new_files import write_file
 from iotdb_cluster.types.wording import counted
 
 STATE_SUFFIX = ".import-state"
@@ -88,7 +88,7 @@ class StateFile:
         if not self._can_keep:
             return
         try:
-            write_file(self.path, json.dumps(asdict(state)).encode())
+            write_file(self.path, json.dumps(asdict(state)).encode(), is_durable=False)
         except OSError as error:
             self._can_keep = False
             self._warn(f"{self.path}: {error.strerror}; without this file --resume begins at the first row")

@@ -1,0 +1,73 @@
+"""Writes the files and directories that are not part of a node's store, so that they survive a power cut.
+
+A file survives only if it is synced, and if each new directory on its path is synced into its parent.
+"""
+
+import errno
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, Any, TypeVar
+
+File = TypeVar("File", bound=IO[Any])
+
+_CANNOT_SYNC = (errno.EINVAL, errno.ENOTSUP, errno.EBADF, errno.EACCES)
+"""Some network file systems cannot sync a directory. Neither can a user who may write to it, but not list it."""
+
+
+def write_file(file: Path, content: bytes, mode: int = 0o666, *, is_durable: bool = True) -> str:
+    """Replace a small file in one step, because another process may read it at any time. Returns a line for the user.
+
+    Unless it `is_durable`, the file may hold any bytes after a power cut.
+    """
+    make_directories(file.parent)
+    new = file.with_name(f"{file.name}.new")
+    new.unlink(missing_ok=True)
+    with open(new, "xb", opener=lambda path, flags: os.open(path, flags, mode)) as output:
+        output.write(content)
+        if is_durable:
+            sync_file(output)
+    new.replace(file)
+    if is_durable:
+        sync_directory(file.parent)
+    return f"wrote {file}"
+
+
+@contextmanager
+def synced(output: File) -> Iterator[File]:
+    """Sync and close a file that was opened by its path, after it is written. A pipe or a device is only closed."""
+    with output:
+        yield output
+        if stat.S_ISREG(os.fstat(output.fileno()).st_mode):
+            sync_file(output)
+            sync_directory(Path(output.name).resolve().parent)
+
+
+def make_directories(directory: Path) -> None:
+    """Create a directory and its missing parents, each synced into its own parent."""
+    for level in reversed([directory, *directory.parents]):
+        if not level.is_dir():
+            level.mkdir(exist_ok=True)
+            sync_directory(level.parent)
+
+
+def sync_file(output: IO[Any]) -> None:
+    output.flush()
+    os.fsync(output.fileno())
+
+
+def sync_directory(directory: Path) -> None:
+    """Make the names in a directory durable, where the system allows that."""
+    if os.name == "nt":
+        return  # Windows cannot open a directory
+    try:
+        descriptor = os.open(directory, os.O_RDONLY)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        if error.errno not in _CANNOT_SYNC:
+            raise
