@@ -39,6 +39,10 @@ seed_nodes: "127.0.0.1:9003:40010,127.0.0.1:9004:40011,127.0.0.1:9005:40012"
 # one. -1: three times election_timeout_max_ms, or not at all if only this machine can connect.
 bootstrap_listen_ms: -1
 
+# After a start of the whole cluster, how long a majority waits for the other nodes before it elects leaders.
+# It always waits three times election_timeout_max_ms. Raise it before you start nodes from VM snapshots.
+start_wait_s: 0
+
 # Nodes of clusters with different names reject each other.
 cluster_name: "default"
 

@@ -212,6 +212,12 @@ class Settings:
         "one. -1: three times election_timeout_max_ms, or not at all if only this machine can connect.",
         _between(-1, 86_400_000),
     )
+    start_wait_s: int = CLUSTER.setting(
+        0,
+        "After a start of the whole cluster, how long a majority waits for the other nodes before it elects leaders. "
+        "It always waits three times election_timeout_max_ms. Raise it before you start nodes from VM snapshots.",
+        _between(0, 86_400),
+    )
     cluster_name: str = CLUSTER.setting(
         "default", "Nodes of clusters with different names reject each other.", _not_empty
     )

@@ -5,7 +5,7 @@ with the highest term and index is taken: Raft would elect it. If it is damaged,
 So replicas that have committed different entries are refused together: each may have writes that the other lacks.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -103,11 +103,14 @@ class StoppedNodes:
 
     def use(self, path: str, work: Work) -> list[OfferedPart]:
         """During a move, two groups hold a bucket. The one that has come further has its newest points."""
-        ranks = {group: self._ranks(each, path) for group, each in self._newest.items()}
+        holders = self._holders(path, self._newest.items())
+        if len(holders) < BUCKETS:
+            # The directories may be copies from different moments: one after a release, and one before its install.
+            older = [(group, each) for group in self._newest for each in self._readable(group)]
+            holders = self._holders(path, older) | holders
         regions: dict[GroupId, set[int]] = {}
-        for bucket in range(BUCKETS):
-            if holders := [(own[bucket], group) for group, own in ranks.items() if bucket in own]:
-                regions.setdefault(max(holders)[1], set()).add(bucket)
+        for bucket in sorted(holders):
+            regions.setdefault(holders[bucket], set()).add(bucket)
         parts: list[OfferedPart] = []
         for group, region in regions.items():
             is_known = self.state.slot_map.is_spread(path) or len(region) == BUCKETS
@@ -126,6 +129,11 @@ class StoppedNodes:
                 if region.isdisjoint(uncovered(parts)):
                     break
         return parts
+
+    def _holders(self, path: str, replicas: Iterable[tuple[GroupId, _Group]]) -> dict[int, GroupId]:
+        """For each bucket that one of these replicas holds, the group in which its moves have come furthest."""
+        held = [(rank, group, bucket) for group, each in replicas for bucket, rank in self._ranks(each, path).items()]
+        return {bucket: group for _, group, bucket in sorted(held)}
 
     def _ranks(self, replica: _Group, path: str) -> dict[int, Rank]:
         """The buckets of a database that a replica holds, and how far their moves have come there."""

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.group_comparison import GroupComparison
 from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.unfit import lone_copy_remedy
 from iotdb_cluster.errors import RequestError, StartRefused
@@ -38,6 +39,7 @@ class OwnMembership:
         group_client: GroupClient,
         identity: IdentityStore,
         other_clusters: OtherClusters,
+        comparison: GroupComparison,
         hints: Callable[[], Iterable[Node]],
         removed: Callable[[str], None],
     ) -> None:
@@ -48,6 +50,7 @@ class OwnMembership:
         self._group_client = group_client
         self._identity = identity
         self._other_clusters = other_clusters
+        self._comparison = comparison
         self._hints = hints
         self._removed = removed
         self._may_be_removed = False
@@ -68,7 +71,9 @@ class OwnMembership:
             is_in_doubt = self._may_be_removed or not has_leader or bool(self._other_clusters.unknown_members)
             if is_in_doubt and await self._was_removed():
                 return
-            pause_ms = MEMBERSHIP_CHECK_MS if is_announced else ASK_AGAIN_MS
+            await self._comparison.compare()
+            is_starting = not is_announced or (has_leader and self._comparison.is_due)
+            pause_ms = ASK_AGAIN_MS if is_starting else MEMBERSHIP_CHECK_MS
             if (call_back_ms := self._other_clusters.due_in_ms) is not None:
                 pause_ms = min(pause_ms, call_back_ms)
             await pause(Deadline.after(self._context.clock, pause_ms), woken)

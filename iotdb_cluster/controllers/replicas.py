@@ -94,7 +94,7 @@ class ReplicaController:
     def _await_all_nodes(self, raft: Raft) -> None:
         meta = self._cluster.member
         nodes = None if meta is None else meta.raft.membership
-        raft.begin_cold_start(() if nodes is None else nodes.members, 0)
+        raft.begin_cold_start(() if nodes is None else nodes.members, 1_000 * self._context.settings.start_wait_s)
 
     def reconcile(self) -> None:
         """Make and drop replicas, once this node has applied what was committed before its start."""

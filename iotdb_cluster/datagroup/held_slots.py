@@ -4,6 +4,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Sequence
 
 from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.partition.agreement import Disagreement
 from iotdb_cluster.partition.moves import Adoption, GroupSlots
 from iotdb_cluster.payloads.moves import GroupStep, encode_group_slots, read_group_slots
 from iotdb_cluster.payloads.reader import PayloadReader
@@ -43,6 +44,8 @@ class HeldSlots:
         self._databases = databases
         self.is_untouched = True
         """True while no move has changed the slots of this group, and no database is spread."""
+        self.disagreement: Disagreement | None = None
+        """Set while these slots are known to be from another time than the meta log. Applying entries ignores it."""
 
     def context(self, membership: Membership) -> bytes:
         """The bytes that a manifest keeps for the group: `membership | slots`."""

@@ -23,7 +23,7 @@ from iotdb_cluster.datagroup.room import DiskRoom
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender, file_snapshots
 from iotdb_cluster.errors import Busy, RequestError, RowsNotWritten, UnknownGroup
 from iotdb_cluster.partition.moves import GroupSlots, MoveRecord, MoveStep, Role
-from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap
+from iotdb_cluster.partition.slots import SlotMap
 from iotdb_cluster.payloads.generations import named_generations, of_generations
 from iotdb_cluster.payloads.moves import GroupStep, in_slots, named_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
@@ -401,8 +401,9 @@ class DataGroupMember(RaftMember):
         states = [self.slots.states.state_of(slot) for slot in slots]
         if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
             raise Busy(f"the fence of move {number} is not applied here")
-        if slots[-1] >= SLOT_COUNT and not all(state.is_held for state in states):
-            raise UnknownGroup(f"the buckets of move {number} are not here yet")
+        if not all(state.is_held for state in states):
+            # An empty offer would make the target serve these slots without their points.
+            raise UnknownGroup(f"the slots of move {number} are not here yet")
         if fenced and not self.slots.in_slots(slots):
             return MoveContent(self.applied), ()
         self.store.check_split(self.slots.in_slots(slots))

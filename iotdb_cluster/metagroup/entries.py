@@ -13,6 +13,7 @@ from iotdb_cluster.metagroup.jobs import JobStep, read_job_step
 from iotdb_cluster.metagroup.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.metagroup.unknown_databases import UnknownFound
 from iotdb_cluster.metagroup.zones import NodeAddition, NodeZone
 from iotdb_cluster.payloads.generations import named_generations
 from iotdb_cluster.payloads.moves import Intent, Progress, read_meta_step
@@ -106,6 +107,7 @@ MetaChange = (
     | Intent
     | Progress
     | Purged
+    | UnknownFound
     | JobStep
     | PipeStep
     | DatabasePlan
@@ -158,6 +160,8 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(read_placement_step, "SPREAD", body)
         case EntryKind.PURGE:
             return read_all(Purged.read, "PURGE", body)
+        case EntryKind.UNKNOWN_DATABASES:
+            return read_all(UnknownFound.read, "UNKNOWN_DATABASES", body)
         case EntryKind.JOB:
             return read_all(read_job_step, "JOB", body)
         case EntryKind.PIPE:

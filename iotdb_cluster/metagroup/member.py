@@ -214,6 +214,7 @@ _OWN_KINDS = frozenset(
         EntryKind.CONTINUOUS_QUERY,
         EntryKind.SPREAD,
         EntryKind.PURGE,
+        EntryKind.UNKNOWN_DATABASES,
         EntryKind.JOB,
         EntryKind.PIPE,
     }

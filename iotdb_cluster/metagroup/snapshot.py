@@ -19,9 +19,10 @@ from iotdb_cluster.metagroup.placement import encode_placement, read_placement
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.metagroup.ttls import Ttls
+from iotdb_cluster.metagroup.unknown_databases import UnknownDatabases
 from iotdb_cluster.metagroup.zones import Zones
 from iotdb_cluster.partition.placement import Placement
-from iotdb_cluster.payloads.moves import encode_book, read_book
+from iotdb_cluster.payloads.moves import encode_book, encode_slots, read_book, read_slots
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.payloads.roster import encode_roster, read_roster, read_start, started_payload
 from iotdb_cluster.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
@@ -46,6 +47,8 @@ QUERY_UPKEEP_SECTION = "continuous query upkeep"
 EXPIRY_PAUSES_SECTION = "expiry pauses"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
+UNKNOWN_DATABASES_SECTION = "unknown databases"
+MOVED_BUCKETS_SECTION = "moved buckets"
 JOBS_SECTION = "jobs"
 ZONES_SECTION = "zones"
 PIPES_SECTION = "pipes"
@@ -95,6 +98,8 @@ def encode_state(state: MetaState) -> bytes:
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
         ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
+        UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
+        MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
         TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
         PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
     }
@@ -162,6 +167,10 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, jobs=read_all(Jobs.read, name, data))
     if name == PIPES_SECTION:
         return replace(state, pipes=read_all(Pipes.read, name, data))
+    if name == UNKNOWN_DATABASES_SECTION:
+        return replace(state, unknown_databases=read_all(UnknownDatabases.read, name, data))
+    if name == MOVED_BUCKETS_SECTION:
+        return replace(state, moved_buckets=frozenset(read_all(read_slots, name, data)))
     if name == FORMAT_SECTION:
         number = read_all(PayloadReader.i32, name, data)
         if not FORMAT_2 < number <= NEWEST_FORMAT:

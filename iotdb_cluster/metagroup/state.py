@@ -69,11 +69,12 @@ from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
 from iotdb_cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.metagroup.ttls import Ttls
+from iotdb_cluster.metagroup.unknown_databases import UnknownDatabases, UnknownFound, unknown_database_text
 from iotdb_cluster.metagroup.zones import NodeAddition, NodeZone, Zones
 from iotdb_cluster.partition.moves import MoveBook
 from iotdb_cluster.partition.placement import Placement
 from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.partition.slots import SlotMap
+from iotdb_cluster.partition.slots import SLOT_COUNT, SlotMap
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.payloads.moves import Intent, MetaStep, Progress
 from iotdb_cluster.payloads.reader import blob
@@ -81,7 +82,7 @@ from iotdb_cluster.types.buckets import AUTO_GROUPS, BucketSplit
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import FIRST_RELEASES, FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, DatabaseChanged, Generation, Named, PurgeUnfinished, named
-from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Start
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
@@ -113,6 +114,9 @@ class MetaState:
     tag_keys: TagKeys = field(default_factory=TagKeys)
     backups: Backups = field(default_factory=Backups)
     generations: Generations = field(default_factory=Generations)
+    unknown_databases: UnknownDatabases = field(default_factory=UnknownDatabases)
+    moved_buckets: frozenset[Slot] = frozenset()
+    """The buckets that have changed their group since their database was spread. No group may adopt them as empty."""
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
     zones: Zones = field(default_factory=Zones)
@@ -214,6 +218,11 @@ class MetaState:
             return OLD_GENERATION
         return generation
 
+    def is_unknown(self, held: Dropped) -> bool:
+        """True if this state has a database neither as living, nor as being purged, nor as unknown already."""
+        is_recorded = held in self.generations.purges or held in self.unknown_databases.found
+        return not is_recorded and self.generation_of(held.database) != held.generation
+
     def named_generation(self, path: str) -> Named:
         """The generation that a plan must name to take effect in the database that contains a path."""
         return named([self.generations.living.get(self.claimed_database_of(path) or "")])
@@ -291,9 +300,7 @@ class MetaState:
             case Intent():
                 return replace(self, moves=after_intent(change, roster, self.moves, self.placement))
             case Progress():
-                self._check_progress(change)
-                roster, moves, placement = after_progress(change, roster, self.moves, self.placement, index)
-                return replace(self, roster=roster, moves=moves, placement=placement)
+                return self._after_progress(change, roster, index)
             case FormatChange():
                 return self._after_format(change)
             case BackupMade(time_ms):
@@ -342,6 +349,10 @@ class MetaState:
                 return replace(self, jobs=self.jobs.without(key))
             case PipeOpened() | PipeAdvanced() | PipeLinked() | PipeAccepted() | PipeDropped() | PipeLossesCleared():
                 return self._after_pipe_step(change)
+            case UnknownFound(number, databases):
+                self.require(Feature.UNKNOWN_DATABASES)
+                report = UnknownFound(number, tuple(filter(self.is_unknown, databases)))
+                return replace(self, unknown_databases=self.unknown_databases.after_report(report))
             case DatabasePlan(plan, generations):
                 return self._after_plan(plan, generations, index)
 
@@ -373,6 +384,14 @@ class MetaState:
             return replace(self, roster=after)
         self.require(Feature.ZONES)
         return replace(self, roster=after, zones=self.zones.after_arrival(node.identifier, arrival, roster, after))
+
+    def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> "MetaState":
+        self._check_progress(progress)
+        after, moves, placement = after_progress(progress, roster, self.moves, self.placement, index)
+        record, moved = self.moves.record(progress.move), self.moved_buckets
+        if record and after.table is not roster.table and supports(self.format, Feature.MOVED_BUCKETS):
+            moved = moved.union(slot for slot in record.move.slots if slot >= SLOT_COUNT)
+        return replace(self, roster=after, moves=moves, placement=placement, moved_buckets=moved)
 
     def _check_progress(self, progress: Progress) -> None:
         """Raise `ChangeRunning` if a move must wait for a purge. Its target repeats the report."""
@@ -471,9 +490,11 @@ class MetaState:
         """Give a database that this entry creates its generation. One that exists keeps its own."""
         if not supports(self.format, Feature.DATABASE_GENERATIONS) or self.generation_of(database) is not None:
             return self
+        generation, unknown = self.unknown_databases.next_generation(index)
         return replace(
             self,
-            generations=self.generations.after_creation(database, index),
+            generations=self.generations.after_creation(database, generation),
+            unknown_databases=unknown,
             continuous_queries=self.continuous_queries.with_new_database(database),
         )
 
@@ -481,6 +502,9 @@ class MetaState:
         """The DROP of format 4 names no generation. So it cannot end a database of format 5, however late it comes."""
         if dropped in self.generations.purges:
             return self
+        if dropped in self.unknown_databases.found:
+            unknown = self.unknown_databases.without(dropped)
+            return replace(self, unknown_databases=unknown, generations=self.generations.with_purge(dropped))
         if self.generation_of(dropped.database) != dropped.generation:
             raise MetadataRefused(f"{dropped.database} is not a database")
         state = self.without_database(dropped.database)
@@ -553,6 +577,8 @@ class MetaState:
         below = self.databases_below(path)
         if below:
             return PathExists(f"{path} lies above the database {below[0]}")
+        if above is None and (unknown := self.unknown_databases.near(path)):
+            return MetadataRefused(unknown_database_text(unknown.database))
         return self.purge_error(path)
 
     def purge_error(self, path: str) -> PurgeUnfinished | None:

@@ -13,6 +13,7 @@ import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.controllers.agreed_time import AgreedClock
+from iotdb_cluster.controllers.group_comparison import GroupComparison
 from iotdb_cluster.controllers.loop import ControlLoop
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import MoveSettings
@@ -143,6 +144,7 @@ class ClusterNode:
             self.group_client,
             self._identity,
             self._other_clusters,
+            GroupComparison(*shared, self.group_client),
             lambda: self._hints.values(),
             removed,
         )

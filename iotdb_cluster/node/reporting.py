@@ -77,6 +77,8 @@ def node_report(
     now_ms = context.clock.now_ms()
     members: list[RaftMember] = ([cluster.member] if cluster.member else []) + list(groups)
     queries = query_reports(state, agreed_time_ns)
+    awaited = sorted({node for member in members for node in member.raft.awaited_nodes})
+    unknown = dict(sorted(state.unknown_databases.found))
     report = Report(
         node=context.me,
         client_port=context.settings.local_client_port,
@@ -108,6 +110,10 @@ def node_report(
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
         disputed_groups=disputed_groups,
         leftover_groups=tuple(NodeId(member.group) for member in groups if kept_leftovers_in(member.store, state)),
+        disagreeing_groups=tuple(NodeId(member.group) for member in groups if member.slots.disagreement is not None),
+        unknown_databases=unknown,
+        unknown_database_count=len(unknown),
+        awaited_nodes=tuple(filter(None, map(context.address_book.find, awaited))),
         purge_waits_ms=purges.waits_ms(now_ms),
         samples=(
             *context.metrics.samples(),

@@ -91,7 +91,7 @@ class GroupStep:
 
 
 def intend_payload(source: GroupId, target: GroupId, slots: Iterable[Slot]) -> Payload:
-    return Payload(EntryKind.MOVE_STEP, MetaStep.INTEND.to_bytes() + i32(source) + i32(target) + _encode_slots(slots))
+    return Payload(EntryKind.MOVE_STEP, MetaStep.INTEND.to_bytes() + i32(source) + i32(target) + encode_slots(slots))
 
 
 def progress_payload(step: MetaStep, move: int, group: GroupId = META_GROUP) -> Payload:
@@ -111,7 +111,7 @@ def read_meta_step(reader: PayloadReader) -> Intent | Progress:
 
 
 def step_payload(step: GroupStep) -> Payload:
-    body = _STEPS[step.kind].to_bytes() + i64(step.move) + _encode_slots(step.slots)
+    body = _STEPS[step.kind].to_bytes() + i64(step.move) + encode_slots(step.slots)
     if step.kind is MoveStep.INSTALL:
         body += i64(step.fence_index) + blob(step.content)
     return Payload(EntryKind.MOVE_STEP, body)
@@ -136,7 +136,7 @@ def install_in(kind: int, body: bytes) -> bool:
 
 
 def adoption_payload(adoption: Adoption) -> Payload:
-    body = i32(adoption.first) + each(adoption.databases, text) + _encode_slots(adoption.slots)
+    body = i32(adoption.first) + each(adoption.databases, text) + encode_slots(adoption.slots)
     return Payload(EntryKind.SPREAD, body)
 
 
@@ -148,7 +148,7 @@ def read_adoption(body: bytes) -> Adoption:
 def in_slots(slots: Sequence[Slot], plan: bytes) -> bytes:
     """A plan that has an effect only if its group serves these slots. Only those of spread databases are named."""
     named = [slot for slot in slots if slot >= SLOT_COUNT]
-    return PlanKind.IN_SLOTS.to_bytes() + _encode_slots(named) + plan if named else plan
+    return PlanKind.IN_SLOTS.to_bytes() + encode_slots(named) + plan if named else plan
 
 
 def named_slots(data: bytes) -> tuple[tuple[Slot, ...], bytes]:
@@ -164,7 +164,7 @@ def encode_book(book: MoveBook) -> bytes:
 
     def encode_record(record: MoveRecord) -> bytes:
         move = record.move
-        head = i64(move.number) + i32(move.source) + i32(move.target) + _encode_slots(move.slots)
+        head = i64(move.number) + i32(move.source) + i32(move.target) + encode_slots(move.slots)
         return head + bytes((record.copied, _DECISIONS[record.decision])) + each(sorted(record.ended), i32)
 
     return i64(book.newest) + each(book.records, encode_record)
@@ -212,7 +212,7 @@ def read_group_slots(reader: PayloadReader) -> GroupSlots:
     return GroupSlots(known, SlotMap(reader.each(reader.text, 4) if version else ()))
 
 
-def _encode_slots(slots: Iterable[Slot]) -> bytes:
+def encode_slots(slots: Iterable[Slot]) -> bytes:
     """Runs of `i32 first | i32 count`, ascending."""
     # Within a run, the difference between a slot and its position is constant.
     runs = [list(run) for _, run in groupby(enumerate(sorted(set(slots))), key=lambda at: at[1] - at[0])]

@@ -198,9 +198,15 @@ def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dic
 
 
 def _generations_to_drop(state: MetaState, databases: Sequence[str]) -> list[Dropped]:
-    """The generation of each path that lives, or that is being purged."""
-    generations = {**state.generations.living, **dict(state.generations.purges.keys())}
-    return [Dropped(path, generations.get(path, OLD_GENERATION)) for path in databases]
+    """For each path, the generation that lives, and those that are unknown or are being purged."""
+    ended = sorted(state.unknown_databases.found.union(state.generations.purges))
+    found: list[Dropped] = []
+    for path in databases:
+        living, others = state.generation_of(path), [one for one in ended if one.database == path]
+        if living is not None or not others:
+            found.append(Dropped(path, living or OLD_GENERATION))
+        found += others
+    return found
 
 
 def _has_database(state: MetaState, path: str) -> bool:

@@ -44,6 +44,8 @@ class EntryKind(IntEnum):
     """Meta log: a database is spread, sizes, or a plan for moves. Data group's log: it adopts spread databases."""
     PURGE = 32
     """Meta log: a data group has deleted what it had of dropped databases."""
+    UNKNOWN_DATABASES = 33
+    """Meta log: a data group holds databases that this log does not know."""
     JOB = 40
     """Meta log: a job has reported, or is removed from the list."""
     PIPE = 41
@@ -75,6 +77,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.SPREAD: FORMAT_4,
     EntryKind.PURGE: FORMAT_5,
     EntryKind.TERM_START: FORMAT_5,
+    EntryKind.UNKNOWN_DATABASES: FORMAT_6,
     EntryKind.JOB: FORMAT_6,
     EntryKind.NODE_ZONE: FORMAT_6,
     EntryKind.PIPE: FORMAT_6,

@@ -74,6 +74,9 @@ class Feature(Enum):
     EXPIRY_PAUSES = FORMAT_6, "waits of an expiry that leave out the time without power"
     WEIGHTED_QUERIES = FORMAT_6, "continuous queries with time-weighted aggregates"
 
+    MOVED_BUCKETS = FORMAT_6, "records of the buckets that have ever moved"
+    UNKNOWN_DATABASES = FORMAT_6, "records of databases that only a data group knows"
+
     JOBS = FORMAT_6, "reports of jobs"
 
     ZONES = FORMAT_6, "zones of nodes"

@@ -266,6 +266,14 @@ class Report:
     """The groups that this node has left, but whose replica it keeps: no majority decides between two histories."""
     leftover_groups: tuple[NodeId, ...] = ()
     """The groups whose replica here keeps a dropped database, because it may hold rows of a living one."""
+    disagreeing_groups: tuple[NodeId, ...] = ()
+    """The groups whose replica here is at another step of a move than the meta log."""
+    unknown_databases: dict[str, int] = field(default_factory=dict)
+    """The databases that a data group holds, but the meta log does not know, with their generations."""
+    unknown_database_count: int = 0
+    """How many there are, including those that the reader may not see."""
+    awaited_nodes: tuple[Node, ...] = ()
+    """The silent nodes for which the first elections after the start wait, although a majority responds."""
     purge_waits_ms: dict[NodeId, int] = field(default_factory=dict)
     """The groups that have not deleted a dropped database yet, with the time since this node learned of the DROP."""
     called_by: tuple[ForeignCaller, ...] = ()
@@ -319,7 +327,7 @@ class Report:
 
     def seen(self, sees: Callable[[str], bool]) -> "Report":
         """The report without the databases that a user may not see, and the texts of queries, jobs and pipes."""
-        names = ("storage_groups", "databases", "buckets")
+        names = ("storage_groups", "databases", "buckets", "unknown_databases")
         kept: dict[str, Any] = {name: {k: v for k, v in getattr(self, name).items() if sees(k)} for name in names}
         # A message may name any series, also of a database that the user sees only in part.
         queries = tuple(query.without_paths() for query in self.continuous_queries)

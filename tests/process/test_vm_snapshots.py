@@ -1,7 +1,9 @@
 """A node is put back to a copy of its directory that was made while it ran, as a VM snapshot is."""
 
+import os
 import shutil
 import signal
+import time
 
 import psutil
 import pytest
@@ -21,8 +23,8 @@ def client_address(node):
 
 def write(node, times):
     with Session([client_address(node)]) as session:
-        for time in times:
-            session.insert_row("root.plant.press", time, ["v"], [1.5])
+        for at in times:
+            session.insert_row("root.plant.press", at, ["v"], [1.5])
 
 
 def copy_while_frozen(node, target):
@@ -109,3 +111,57 @@ def test_the_node_that_has_forgotten_writes_stops_and_rejoins(cluster, run_comma
     assert 0 == done.returncode, done
     count = run_command("sql", "-e", "SELECT count(v) FROM root.plant.press", "--node", client_address(copied))
     assert "50" in count.stdout, count
+
+
+def put_all_back(cluster, tmp_path):
+    """Copy the nodes one after the other while a client writes, and put them back. The last copy has 30 points."""
+    for number, node in enumerate(cluster.nodes):
+        write(node, range(10 * number, 10 * number + 10))
+        header = report_of(node).header_of("root.plant.press")
+        newest = max(group_at(each, header).commit_index for each in cluster.nodes)
+        wait_for(lambda: group_at(node, header).commit_index >= newest, "it has the writes")  # noqa: B023
+        copy_while_frozen(node, tmp_path / f"copy{number}")
+    write(cluster.nodes[0], range(30, 40))
+    for node in cluster.nodes:
+        cluster.kill(node)
+    for number, node in enumerate(cluster.nodes):
+        put_back(node, tmp_path / f"copy{number}")
+
+
+def assert_that_all_go_on_from_the_newest_copy(cluster, run_command):
+    cluster.wait_until_ready()
+    for node in cluster.nodes:
+        with Session([client_address(node)], dialect="current") as session:
+            assert (
+                list(range(30))
+                == session.query("SELECT v FROM root.plant.press").to_arrow()[0].cast("int64").to_pylist()
+            )
+    write(cluster.nodes[0], [100])
+    first = cluster.nodes[0]
+    wait_for(
+        lambda: run_command("status", "--check", "--meta", f"{first.ip}:{first.meta_port}").returncode == 0, "no fault"
+    )
+    assert all(node.is_running for node in cluster.nodes)
+
+
+def test_all_machines_go_back_and_start_together(cluster, run_command, tmp_path):
+    put_all_back(cluster, tmp_path)
+    for node in cluster.nodes:
+        cluster.start_node(node)
+    assert_that_all_go_on_from_the_newest_copy(cluster, run_command)
+
+
+def test_all_machines_go_back_and_the_newest_boots_late(cluster, run_command, tmp_path):
+    """`LATE_BY_S` makes the gap longer than the default, which just exceeds the wait of an ordinary start."""
+    put_all_back(cluster, tmp_path)
+    *early, late = cluster.nodes
+    for node in early:
+        with (node.directory / "conf" / "iotdb-cluster.yaml").open("a") as configuration:
+            configuration.write("start_wait_s: 3600\n")
+        cluster.start_node(node)
+    wait_for(lambda: (report := report_of(early[0])) and report.awaited_nodes, "a majority waits")
+    time.sleep(float(os.environ.get("LATE_BY_S", "15")))
+    status = run_command("status", "--meta", f"{early[0].ip}:{early[0].meta_port}")
+    assert f"{late.ip}:{late.meta_port} before they elect leaders" in " ".join((status.stdout + status.stderr).split())
+    cluster.start_node(late)
+    assert_that_all_go_on_from_the_newest_copy(cluster, run_command)

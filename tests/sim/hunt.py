@@ -11,6 +11,7 @@ from tests.sim.bugs.cluster.joining_bugs import BUGS as JOINING_BUGS
 from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
 from tests.sim.bugs.cluster.move_bugs import BUGS as MOVE_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS as OLD_COPY_BUGS
+from tests.sim.bugs.cluster.old_copy_bugs import ROLLBACK_BUGS
 from tests.sim.bugs.cluster.progress_bugs import BUGS as PROGRESS_BUGS
 from tests.sim.bugs.cluster.read_bugs import BUGS as READ_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
@@ -111,6 +112,8 @@ def all_hunts() -> Iterator[partial[Hunt]]:
     yield partial(hunt, DISCARD_BUG, fault_of_discards)
     for bug in JOINING_BUGS:
         yield partial(hunt, bug, fault_of_crowds)
+    for bug, fault_of_scene in ROLLBACK_BUGS:
+        yield partial(hunt, bug, fault_of_scene)
     for bug in OLD_COPY_BUGS:
         yield partial(hunt, bug, fault_of_lost_writes)
     for bug in OLD_TABLE_BUGS:

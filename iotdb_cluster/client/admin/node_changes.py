@@ -251,6 +251,9 @@ def start_progress(report: Report | None) -> StartProgress:
             return StartProgress(f"it waits for {names}, and serves as soon as all seed nodes run", is_settled=True)
         if not report.groups:
             return StartProgress("it meets the other seed nodes")
+    if report.awaited_nodes and any(group.leader is None for group in report.groups):
+        names = " and ".join(address_text(node.meta_address) for node in report.awaited_nodes)
+        return StartProgress(f"it waits for {names}, for a few seconds or for start_wait_s", is_up=True)
     if any(group.leader is None for group in report.groups):
         return StartProgress("no majority of its cluster runs yet: start the other nodes, too", is_up=True)
     return StartProgress(f"it serves clients at {report.node.ip}:{report.client_port}", is_up=True, is_settled=True)

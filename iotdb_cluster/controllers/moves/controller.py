@@ -179,9 +179,11 @@ class MoveController:
         new = table.slot_map.spread[len(known.spread) :]
         if new:
             # The adoption comes before any step. Otherwise, a move of the name's slot would carry the buckets.
-            own = tuple(
-                slot for slot, owner in enumerate(table.owners) if slot >= known.slot_count and GroupId(owner) == group
+            owned = (
+                slot for slot in range(known.slot_count, len(table.owners)) if GroupId(table.owners[slot]) == group
             )
+            # A bucket has moved to this group already only if the group has gone back to an old copy, and lacks it.
+            own = tuple(slot for slot in owned if slot not in meta.state.moved_buckets)
             self._propose(group, (group, new), adoption_payload(Adoption(len(known.spread), new, own)), now_ms)
             return
         for step, move in due_steps(member.slots.states, book, group):

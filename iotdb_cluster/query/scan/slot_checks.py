@@ -3,12 +3,13 @@
 While a slot moves, a member may lack some of its series. Then a read must fail instead of returning too little.
 """
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Collection, Container, Iterable, Sequence
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.errors import RequestError, SlotMoving
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.metagroup.unknown_databases import unknown_database_text
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.types.buckets import BUCKETS
@@ -20,12 +21,14 @@ from iotdb_cluster.types.schema import TimeseriesSchema
 
 
 async def check_readable(
-    node: NodeParts, member: DataGroupMember, slots: Iterable[Slot], deadline: Deadline, *, is_strong: bool = True
+    node: NodeParts, member: DataGroupMember, slots: Collection[Slot], deadline: Deadline, *, is_strong: bool = True
 ) -> None:
     """Raise `SlotMoving` unless the member may answer for all of these slots. It must have caught up with its leader.
 
     A fenced slot can be read until the meta group has assigned it to the other group.
     """
+    if member.slots.disagreement is not None or node.cluster.state.unknown_databases.found:
+        _check_same_time(node.cluster.state, member, set(slots))
     fenced = []
     for slot in slots:
         state = member.slots.states.state_of(slot)
@@ -38,6 +41,21 @@ async def check_readable(
     for state in fenced:
         if not node.cluster.state.moves.is_readable_behind_fence(state.move):
             raise SlotMoving(f"{MOVE} {state.move} took slots from the data group of header {member.group}")
+
+
+def _check_same_time(state: MetaState, member: DataGroupMember, slots: set[Slot]) -> None:
+    """Raise an error for slots that are from another time than the meta log. No retry would help."""
+    if member.slots.disagreement is not None and not slots.isdisjoint(member.slots.disagreement.missing):
+        raise RequestError(
+            f"data group {member.group} lacks data that the cluster expects there, probably since nodes were put back "
+            "to VM snapshots. Run 'iotdb-cluster status' for the remedy"
+        )
+    for path, generation in sorted(state.unknown_databases.found):
+        if member.store.generation_of(path) == generation:
+            # Its series would pass for those of these databases.
+            living = filter(None, (state.database_of(path), *state.databases_below(path)))
+            if any(not slots.isdisjoint(state.slot_map.slots_of(database)) for database in living):
+                raise RequestError(unknown_database_text(path))
 
 
 def check_held(member: DataGroupMember, slots: Iterable[Slot]) -> None:
@@ -81,9 +99,10 @@ def only_owned(state: MetaState, group: GroupId, found: Sequence[TimeseriesSchem
     """Leave out series whose slot the partition table assigns to another group.
 
     During a move, two groups store the same series. Only the owner may return them, or they would appear twice. A
-    database that is being restored has no owner yet, and one that is being purged has none any more.
+    database that is being restored has no owner yet, and one that is being purged or is unknown has none.
     """
-    if not (state.moves.newest or state.backups.restores or state.slot_map.spread or state.generations.purges):
+    has_ownerless = state.backups.restores or state.generations.purges or state.unknown_databases.found
+    if not (state.moves.newest or state.slot_map.spread or has_ownerless):
         return found
     devices = [split_series(schema.path)[0] for schema in found]
     owned = {device for device in set(devices) if owner_of(state, device) == group}

@@ -6,6 +6,7 @@ error. An error needs a problem in `status` that explains it.
 
 from collections import defaultdict
 from dataclasses import replace
+from itertools import count
 from random import Random
 
 from iotdb_cluster.client.admin.health.checks import find_problems
@@ -13,6 +14,7 @@ from iotdb_cluster.client.admin.health.survey import Survey
 from tests.sim.cluster.moving_scene import MINUTE_MS, MovingScene
 from tests.sim.cluster.world import Violated
 
+PLANT = "root.plant"
 DEVICES = 6
 PAUSE_MS = 2_500
 """Long enough for every member to hear the commit index, and to sync it."""
@@ -31,6 +33,8 @@ class RollbackScene(MovingScene):
         """By database: the times that a device may have."""
         self.certain = defaultdict(set)
         """By database: the times that each device must have."""
+        self._dropped = {}
+        """By database and generation: the times that a DROP has deleted. They are back if the meta log loses it."""
 
     # -- before --
 
@@ -51,10 +55,24 @@ class RollbackScene(MovingScene):
         self.sql(f"ALTER DATABASE {database} WITH DATA_REGION_GROUP_NUM={len(self.nodes)}")
 
     def drop(self, database):
+        self._dropped[database, self.newest_state().generation_of(database)] = set(self.possible[database])
         self.sql(f"DROP DATABASE {database}")
         self.certain[database].clear()
-        if not self.copies:
-            self.possible[database].clear()
+        self.possible[database].clear()
+
+    def wait_for_moves(self):
+        self.run_ms(PAUSE_MS)
+        self.balanced()
+        self.run_ms(PAUSE_MS)
+
+    def group_without(self, node):
+        """The machines and the header of a data group that this machine is not in."""
+        members = {header: [self.at(each.ip) for each in self.table.group_of(header)] for header in self.table.headers}
+        return next((machines, header) for header, machines in members.items() if node not in machines)
+
+    def name_in(self, group):
+        """A name for a database of this group."""
+        return next(name for number in count() if self.owner(name := f"root.line{number}") == group)
 
     def copy(self, *nodes):
         for node in nodes:
@@ -65,13 +83,13 @@ class RollbackScene(MovingScene):
         self.watch.is_on = False
         for node in self.nodes:
             self.crash(node)
-            self.put_disk(node, self.copies[node])
+            self.put_disk(node, self.copies[node].copy(Random(f"{self.seed}/restore")))
             node.may_fail, node.may_be_refused = 1, True
 
     # -- after --
 
-    def start_together(self):
-        for node in self.nodes:
+    def start_together(self, nodes=None):
+        for node in nodes or self.nodes:
             node.start()
         self.run_ms(START_MS)
 
@@ -85,7 +103,7 @@ class RollbackScene(MovingScene):
 
     @property
     def exited(self):
-        return [node.place for node in self.nodes if not node.is_alive]
+        return [node.place for node in self.nodes if not (node.is_alive or node.is_removed)]
 
     def problems(self, user_sees=lambda database: True):
         """The messages of `status`, by kind."""
@@ -100,15 +118,17 @@ class RollbackScene(MovingScene):
     def fault(self):
         if self.exited:
             return f"{', '.join(self.exited)} exited"
+        running = [node for node in self.nodes if node.is_alive]
         is_explained = bool(EXPLANATIONS & self.problems().keys())
-        for database, possible in self.possible.items():
+        for database, newest in self.possible.items():
+            possible = self._dropped.get((database, self.newest_state().generation_of(database)), newest)
             for device in range(DEVICES):
-                found = self.times(database, device, self.nodes[device % len(self.nodes)])
+                found = self.times(database, device, running[device % len(running)])
                 if isinstance(found, Exception):
                     if not is_explained:
                         return f"{database}.d{device} cannot be read, and status does not say why: {found}"
                 elif not self.certain[database] <= found <= possible:
-                    return f"{database}.d{device} has the times {found}, but all copies had {self.certain[database]}"
+                    return f"{database}.d{device} has the times {found}, not {self.certain[database]} to {possible}"
         return None
 
     def fault_of_writes(self):
@@ -121,6 +141,59 @@ class RollbackScene(MovingScene):
             self.insert(database)
         self.run_ms(PAUSE_MS)
         return next((text for kind, text in self.problems().items() if kind in EXPLANATIONS), None)
+
+
+def copied_while_a_client_writes(nodes, seed, **knobs):
+    """The machines are off, and each has a newer copy than the one before."""
+    scene = RollbackScene(nodes, f"writes/{seed}", **knobs).boot()
+    scene.create(PLANT, nodes)
+    for node in scene.nodes:
+        scene.insert(PLANT)
+        scene.run_ms(PAUSE_MS)
+        scene.copy(node)
+    scene.go_back()
+    return scene
+
+
+def spread_after_the_target_was_copied(seed):
+    """Four nodes have gone back and run. One group has lost the buckets that all others know to have moved to it."""
+    scene = RollbackScene(4, f"spread/{seed}").boot()
+    scene.create(PLANT)
+    newest = next(node for node in scene.nodes if node.node.context.me.identifier == scene.owner(PLANT))
+    scene.run_ms(PAUSE_MS)
+    scene.copy(*scene.group_without(newest)[0])
+    scene.spread(PLANT)
+    scene.wait_for_moves()
+    scene.copy(newest)
+    scene.go_back()
+    scene.start_together()
+    return scene
+
+
+def fault_of_lost_moves(seed):
+    return spread_after_the_target_was_copied(seed).fault()
+
+
+def dropped_after_its_group_was_copied(*, is_created_again):
+    scene = RollbackScene(4).boot()
+    early, group = scene.group_without(scene.nodes[3])
+    database = scene.name_in(group)
+    scene.create(database)
+    scene.run_ms(PAUSE_MS)
+    scene.copy(*early)
+    scene.drop(database)
+    if is_created_again:
+        scene.create(database)
+    scene.run_ms(PAUSE_MS)
+    scene.copy(scene.nodes[3])
+    scene.go_back()
+    scene.start_together()
+    return scene, database
+
+
+def fault_of_unknown_databases(seed):
+    scene, _ = dropped_after_its_group_was_copied(is_created_again=True)
+    return scene.fault()
 
 
 class Night:

@@ -21,6 +21,7 @@ from iotdb_cluster.client.admin.health import (
     node_checks,
     pipe_checks,
     query_checks,
+    rollback_checks,
     zone_checks,
 )
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
@@ -39,6 +40,9 @@ CHECKS = (
     Check("not_bootstrapped", Severity.FAULT, cluster_checks.not_bootstrapped, is_outage=True),
     Check("no_quorum", Severity.FAULT, cluster_checks.no_quorum, is_outage=True),
     Check("group_not_committing", Severity.FAULT, group_checks.not_committing, is_outage=True),
+    Check("start_waiting", Severity.FAULT, rollback_checks.start_waiting),
+    Check("groups_disagree", Severity.FAULT, rollback_checks.groups_disagree),
+    Check("database_unknown", Severity.FAULT, rollback_checks.database_unknown),
     Check("node_of_other_cluster", Severity.FAULT, node_checks.of_other_cluster),
     Check("called_by_other_cluster", Severity.FAULT, node_checks.called_by_other_cluster),
     Check("node_diverged", Severity.FAULT, node_checks.diverged),
