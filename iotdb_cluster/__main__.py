@@ -20,6 +20,7 @@ from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.identity import NodeId
 
 POLL_S = 0.5
 REMOVAL_TIMEOUT_S = 3_600.0
@@ -50,7 +51,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--show-address", action="store_true", help="with -s: print the configuration in use, and the console's address"
     )
     parser.add_argument("--seed-nodes", metavar="NODES", help="with -a: use these in place of the setting seed_nodes")
+    parser.add_argument(
+        "--replaces",
+        type=int,
+        metavar="IDENTIFIER",
+        help="with -a: choose a place as if this node were removed already",
+    )
     options = parser.parse_args(arguments)
+    if options.replaces is not None and not (options.add and options.replaces.bit_length() < 32):
+        parser.error("--replaces needs -a, and the identifier of a node")
     if options.seed_nodes is not None and not options.add:
         parser.error("--seed-nodes needs -a")
     try:
@@ -59,7 +68,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return 0
         if options.remove is not None:
             return remove(options.conf, *options.remove)
-        return start(options.conf, joins=options.add, show_address=options.show_address, seed_nodes=options.seed_nodes)
+        return start(
+            options.conf,
+            joins=options.add,
+            show_address=options.show_address,
+            seed_nodes=options.seed_nodes,
+            replaces=options.replaces,
+        )
     except ClusterError as error:
         place = f"{load(options.conf).settings.data_dir}: " if isinstance(error, Corruption) else ""
         print(f"iotdb-cluster: {place}{error}", file=sys.stderr)
@@ -85,7 +100,14 @@ def remove(conf: Path, ip: str, meta_port: str) -> int:
     return removal.run(REMOVAL_TIMEOUT_S, wait=True)
 
 
-def start(conf: Path, *, joins: bool = False, show_address: bool = False, seed_nodes: str | None = None) -> int:
+def start(
+    conf: Path,
+    *,
+    joins: bool = False,
+    show_address: bool = False,
+    seed_nodes: str | None = None,
+    replaces: NodeId | None = None,
+) -> int:
     """Run the node that `conf` describes; returns its exit status, raises `ClusterError` when it cannot start."""
     # A wrong setting is told before the node's libraries are loaded, which takes a second.
     configuration = load(conf)
@@ -116,7 +138,12 @@ def start(conf: Path, *, joins: bool = False, show_address: bool = False, seed_n
     show_end = _complain if configuration.settings.log_file else lambda reason: None
     try:
         return run_node(
-            configuration.settings, lambda: _write_pid(pid_file), joins=joins, gateway=gateway, show_end=show_end
+            configuration.settings,
+            lambda: _write_pid(pid_file),
+            joins=joins,
+            replaces=replaces,
+            gateway=gateway,
+            show_end=show_end,
         )
     finally:
         _remove_own(pid_file)

@@ -39,6 +39,8 @@ struct Introduction {
   18: optional i64 time_ms  // the time of day at the node, since 1970 UTC
   19: optional i32 newest_format  // the newest format that the node reads; absent for 2
   20: optional string release
+  21: optional string zone  // the setting zone; absent if it is empty
+  22: optional i32 replaces  // from a joining node: the member whose place it takes
   30: optional bool is_disk_low  // from format 5 on: less than twice disk_reserve_mb is free
 }
 
@@ -54,6 +56,12 @@ struct HelloAnswer {
   1: required binary nonce
   2: required binary proof
   3: required Introduction introduction
+}
+
+// Both ends are included.
+struct IdentifierRange {
+  1: required i32 first
+  2: required i32 last
 }
 
 // Plans to be proposed in one batch by the leader of a group.
@@ -309,6 +317,10 @@ service MetaExtension extends cluster.TSMetaService {
   Links probe(1: Links own)
 
   NodeReport report()
+
+  // From format 6 on: the identifiers with which a new node gets the best place for its zone. `addNode` answers
+  // IDENTIFIER_CONFLICT for a worse one. Of the introduction, only node, zone and replaces count.
+  IdentifierRange findPlace(1: Introduction introduction)
 
   // How many members each data group should have, from 1 to the number of nodes. Answered when it is in the meta log; the
   // groups follow. Who may call removeNode may call it.

@@ -39,7 +39,8 @@ TlsOption = Annotated[bool, typer.Option("--tls", help="Create certificates, and
 
 def init(
     hosts: Annotated[
-        list[str] | None, typer.Argument(metavar="HOST", help="The address or name of each machine.")
+        list[str] | None,
+        typer.Argument(metavar="HOST[@ZONE]", help="The address or name of each machine, and its zone."),
     ] = None,
     directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Where to write.")] = Path(),
     password: Annotated[
@@ -65,6 +66,8 @@ def init(
     Without hosts, the node accepts connections from this machine only. Several hosts get one directory each, with a
     shared secret. Existing configurations are never overwritten.
 
+    A zone names what fails together, such as a room. Without one, each machine is a zone by itself.
+
     With --join, each host gets a directory with the secret and the settings of an existing node, and with all nodes as
     seed nodes. If the existing node is alone, and lacks a secret or the TLS that you ask for, it gets them, too.
 
@@ -72,6 +75,7 @@ def init(
     Examples:
       iotdb-cluster init
       iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --tls --systemd
+      iotdb-cluster init 10.0.0.1@north 10.0.0.2@south 10.0.0.3@gate
       iotdb-cluster init 10.0.0.4 --join --authority authority
     """
     authority = authority or (directory / "authority" if tls else None)

@@ -21,11 +21,11 @@ class OwnNode(Protocol):
     def bootstrap_cluster(self, initial_members: Sequence[Node]) -> None:
         """Bootstrap the cluster with the other seed nodes, which are all known now."""
 
-    def regenerate_identifier(self) -> None:
-        """Take a new identifier, unless other nodes may know the present one already."""
+    def regenerate_identifier(self, among: range) -> None:
+        """Draw a new identifier, unless other nodes may know the present one already."""
 
-    async def take_new_identifier(self) -> None:
-        """As a joining node, take a new identifier: another node has the present one."""
+    async def take_new_identifier(self, among: range) -> None:
+        """As a joining node, draw a new identifier: the present one is in use, or gives a bad place on the ring."""
 
     def check_membership(self) -> None:
         """Another node says that this one was removed: ask the others whether that is true."""

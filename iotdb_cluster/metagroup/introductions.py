@@ -44,6 +44,8 @@ class Introductions:
         """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
         self.foreign_members: dict[NodeId, str] = {}
         """The members at whose address another cluster responded last, with its id. Replaced, not changed."""
+        self.replaces: NodeId | None = None
+        """The member whose place this node takes when it joins."""
         self.pg_port = 0
         """The port for standard SQL, once the node has bound it."""
         self.rpc_port = settings.rpc_port
@@ -78,6 +80,8 @@ class Introductions:
             newest_format=self.newest_format,
             release=VERSION,
             client_port=self.client_port,
+            zone=settings.zone,
+            replaces=self.replaces,
             time_ms=self._clock.wall_ns() // 1_000_000,
         )
 

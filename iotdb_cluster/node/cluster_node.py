@@ -19,6 +19,7 @@ from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.controllers.own_membership import OwnMembership
+from iotdb_cluster.controllers.own_zone import OwnZone
 from iotdb_cluster.controllers.repair import RepairController
 from iotdb_cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
@@ -48,6 +49,7 @@ from iotdb_cluster.node.reporting import node_report
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.partition.zones import IDENTIFIERS
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.raft.events import ContextChanged
@@ -72,11 +74,11 @@ from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.passwords import Hasher, matches_secret
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.report import ProcessReport, Report
 
 log = structlog.get_logger()
 
-MAX_IDENTIFIER = 2**31 - 1
+MAX_START_RANDOM = 2**31 - 1
 
 FLUSH_AT_STOP_MS = 300
 """How long a stopping node waits for its last flushes."""
@@ -154,8 +156,11 @@ class ClusterNode:
             *shared, self._replicas, self.copies, moves, self.readers, self.offered_files, self.introductions
         )
         self.waits_for: dict[str, str] = {}
+        self.failing_processes: Callable[[], tuple[ProcessReport, ...]] = tuple
+        """Set by `NodeProcess`, which runs the processes beside the node."""
         self._end: Pending[None] = Pending()
         runtime.after_turns(self._control.after_turn)
+        runtime.after_turns(OwnZone(self.context, self.cluster).after_turn)
         self._move_progress = MoveProgress(self.cluster, self.groups, self.copies)
         self._move_targets = MoveTargets(self.cluster, self.groups)
         runtime.after_turns(self._move_progress.after_turn)
@@ -228,6 +233,7 @@ class ClusterNode:
             is_under_repair=self._repairs.is_damaged,
             disputed_groups=self._replicas.disputed_groups,
             purges=self._control.purges,
+            failing_processes=self.failing_processes(),
         )
 
     def _local_member(self, group: GroupId) -> LocalMember | None:
@@ -249,7 +255,7 @@ class ClusterNode:
                     f"{self._settings.data_dir} holds a log or data but no file 'identity': "
                     "'iotdb-cluster check DIR' shows what is there"
                 )
-            identity = self._identity.create(self._new_identifier(), address, joins=joins)
+            identity = self._identity.create(self._new_identifier(IDENTIFIERS), address, joins=joins)
         if identity.cluster_id is not None:
             self._check_address(identity.address, address)
         self._identity.check_may_start()
@@ -271,7 +277,7 @@ class ClusterNode:
         if identity.cluster_id is not None:
             self._replicas.begin_cold_start()
         # Record the start only now. Otherwise, refused starts would fill the list that `hello` sends.
-        self._identity.record_start(self.context.draw(0, MAX_IDENTIFIER), address)
+        self._identity.record_start(self.context.draw(0, MAX_START_RANDOM), address)
         log.info("node_opened", node=str(self.context.me), groups=len(self.groups), blind=identity.cluster_id is None)
 
     def _open_meta(self, meta: RecoveredGroup | None) -> None:
@@ -380,8 +386,8 @@ class ClusterNode:
                 f"say {given.ip}:{given.meta_port}:{given.data_port}: change local_ip and the ports back, or data_dir"
             )
 
-    def _new_identifier(self) -> NodeId:
-        return NodeId(self.context.draw(1, MAX_IDENTIFIER))
+    def _new_identifier(self, among: range) -> NodeId:
+        return NodeId(self.context.draw(among[0], among[-1]))
 
     def _become(self, identifier: NodeId) -> None:
         self.context.me = replace(self.context.me, identifier=identifier)
@@ -414,22 +420,22 @@ class ClusterNode:
         self._set_meta(self._maker.meta(recovered, identifiers, bootstrapped=False))
         log.info("seed_nodes_met", nodes=[str(node) for node in initial_members])
 
-    def regenerate_identifier(self) -> None:
+    def regenerate_identifier(self, among: range) -> None:
         """Take a new identifier, but only before the seed nodes have met. After that, they rely on it."""
         if self.cluster.member is None and self.identity.cluster_id is None:
-            self._become(self._identity.change_identifier(self._new_identifier()).identifier)
-            log.warning("identifier_changed", node=str(self.context.me))
+            self._become(self._identity.change_identifier(self._new_identifier(among)).identifier)
+            log.info("identifier_changed", node=str(self.context.me))
 
-    async def take_new_identifier(self) -> None:
-        """Take a new identifier, because another node has this one. Does nothing once the cluster has sent entries."""
-        await self.context.runtime.run_in_turn(self._take_new_identifier)
+    async def take_new_identifier(self, among: range) -> None:
+        """Take a new identifier, because the cluster refuses this one. Does nothing once it has sent entries."""
+        await self.context.runtime.run_in_turn(partial(self._take_new_identifier, among))
 
-    def _take_new_identifier(self) -> None:
+    def _take_new_identifier(self, among: range) -> None:
         assert self.cluster.member is not None, "a joining node has an empty member of the meta group"
         raft = self.cluster.member.raft
         if self.identity.cluster_id is None and raft.last_id == BEFORE_FIRST:
             self.cluster.member = None
-            self.regenerate_identifier()
+            self.regenerate_identifier(among)
             kept = RecoveredGroup(True, raft.hard_state, BEFORE_FIRST, None, (), None)
             self._set_meta(self._maker.meta(kept, frozenset(), bootstrapped=True))
 

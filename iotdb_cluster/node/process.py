@@ -48,7 +48,9 @@ from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings, new_secret
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.passwords import Hasher
+from iotdb_cluster.types.report import ProcessReport
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.limits import Limits
@@ -72,7 +74,7 @@ STOP_LEAST_S = 0.2
 
 
 class NodeProcess:
-    """A running node. With `joins`, it asks its seed nodes to add it to their cluster.
+    """A running node. With `joins`, it asks its seed nodes to add it to their cluster, in place of `replaces`.
 
     `show_end` is called with the reason when the node exits, unless a signal has stopped it.
     With a `gateway`, the node has processes beside it: the gateway, and that of the PostgreSQL port.
@@ -83,6 +85,7 @@ class NodeProcess:
         settings: Settings,
         *,
         joins: bool = False,
+        replaces: NodeId | None = None,
         gateway: GatewaySupervisor | None = None,
         show_end: Callable[[str], None] = lambda reason: None,
     ) -> None:
@@ -134,6 +137,8 @@ class NodeProcess:
             ),
             metrics=self._metrics,
         )
+        self._node.introductions.replaces = replaces
+        self._node.failing_processes = self._failing_processes
         self._servers = self._bind(codec)
         self._sql_port = SqlPortSupervisor.open(settings) if gateway is not None else None
         if self._sql_port is not None:
@@ -226,6 +231,10 @@ class NodeProcess:
 
     def stop(self, reason: str) -> None:
         self._end.stop(reason)
+
+    def _failing_processes(self) -> tuple[ProcessReport, ...]:
+        failures = (each.failure for each in (self._gateway, self._sql_port) if each is not None)
+        return tuple(filter(None, failures))
 
     def _drive(self, life: Callable[[], Coroutine[Any, None, None]]) -> None:
         try:

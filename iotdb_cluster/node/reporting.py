@@ -40,6 +40,7 @@ from iotdb_cluster.types.report import (
     ForeignCaller,
     GroupReport,
     MoveReport,
+    ProcessReport,
     QueryReport,
     Report,
     Sample,
@@ -72,6 +73,7 @@ def node_report(
     is_under_repair: Callable[[GroupId], bool],
     disputed_groups: tuple[NodeId, ...],
     purges: PurgeController,
+    failing_processes: tuple[ProcessReport, ...],
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
     now_ms = context.clock.now_ms()
@@ -122,6 +124,10 @@ def node_report(
             *_ages(context, state, queries),
         ),
         continuous_queries=queries,
+        zone=context.settings.zone,
+        zones=dict(state.zones.names),
+        successors=dict(state.zones.successors),
+        failing_processes=failing_processes,
         jobs=job_reports(state, agreed_time_ns),
         pipes=pipe_reports(state, agreed_time_ns),
     )

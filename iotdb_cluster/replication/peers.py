@@ -87,5 +87,8 @@ class Peers(Protocol):
         Raises `RequestError` unless a majority of that cluster has just confirmed its leader.
         """
 
+    async def find_place(self, seed: Node, new: Introduction) -> range:
+        """Ask a node of the cluster for the identifiers that suit the zone of a new node. Needs `Feature.ZONES`."""
+
     async def add_node(self, seed: Node, new: Node) -> tuple[int, bytes | None]:
         """Ask a node of the cluster to add `new`. Return the interface's answer, and the partition table on success."""

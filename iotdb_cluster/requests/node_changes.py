@@ -8,9 +8,12 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import NotReady, RequestError, StatusCode
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import plan_of
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.metagroup.zones import arrival_of
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.table import PartitionTable
+from iotdb_cluster.partition.zones import Place, best_range, is_best_place
 from iotdb_cluster.payloads.roster import add_node_payload, remove_node_payload, replicas_payload
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.context import Context
@@ -25,7 +28,10 @@ from iotdb_cluster.replication.peers import (
 )
 from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.types.entries import Payload
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
+from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.zones import zone_of
 
 RETRY_MS = 500
 """Maximum time before a change that has to wait is tried again."""
@@ -48,7 +54,7 @@ class NodeChanges:
     async def add(self, new: Node, address: str) -> tuple[int, PartitionTable | None]:
         """Add a node; returns the interface's answer, with the partition table once the node is in it."""
         deadline = self._deadline()
-        is_entered = False
+        is_entered = is_current = False
         while True:
             upcoming = self._cluster.news.upcoming()
             roster = self._cluster.state.roster
@@ -64,15 +70,33 @@ class NodeChanges:
             # Wait until a new cluster is set up. Its leader does not know the format of an added node yet, so that node
             # would keep the cluster in format 2.
             if registered is None and not is_entered and not self._cluster.state.is_being_set_up:
-                await self._check(new, deadline)
+                peer = await self._check(new, deadline)
+                if self._cluster.state.node(new.identifier) is not None:
+                    continue
+                payload = _addition(self._cluster.state, peer)
+                if payload is None and is_current:
+                    return IDENTIFIER_CONFLICT, None
                 try:
-                    await self._enter("AddNode", new, add_node_payload(new), address, deadline)
+                    if payload is None:
+                        # This node may be behind, and another one may have entered the identifier already.
+                        await self._cluster.catch_up(deadline)
+                        is_current = True
+                        continue
+                    await self._enter("AddNode", new, payload, address, deadline)
                 except RequestError as error:
                     # Another node may have got the identifier before the entry was applied.
                     return IDENTIFIER_CONFLICT if error.code == StatusCode.METADATA_ERROR else ASK_AGAIN, None
                 is_entered = True
             if not await self._wait(upcoming, deadline, deadline):
                 return ASK_AGAIN, None
+
+    def find_place(self, new: Introduction) -> range:
+        """The identifiers with which a new node gets the best place for its zone."""
+        state = self._cluster.ready_state()
+        assert state.roster is not None, "a cluster with a table has a roster"
+        roster, arrival = state.roster, arrival_of(new, state.roster)
+        ring = state.zones.planned_ring(roster, arrival.replaced)
+        return best_range(ring, zone_of(new.zone, new.node.ip), roster.table.replica_num, arrival.predecessor(roster))
 
     async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
         """Remove the node at an address; returns the interface's answer. Raises why the node can't be removed now."""
@@ -124,8 +148,8 @@ class NodeChanges:
         with audited(action, details, None, address):
             await self._group_client.one(META_GROUP, plan_of(payload), deadline)
 
-    async def _check(self, new: Node, deadline: Deadline) -> None:
-        """Raise an error if a node can't join: it must answer at its address, and fit this cluster."""
+    async def _check(self, new: Node, deadline: Deadline) -> Introduction:
+        """Return the introduction of a node, or raise why it can't join: it must answer, and fit this cluster."""
         context = self._context
         timeout_ms = min(deadline.left_ms(context.clock.now_ms()), context.settings.raft_call_timeout_ms * 2)
         try:
@@ -137,6 +161,7 @@ class NodeChanges:
         fault = self._introductions.fault_of_answer(new.identifier, peer)
         if fault is not None:
             raise RequestError(f"{new} can't join: {fault}")
+        return peer
 
     async def _choose(self, nodes: list[Node], identifier: NodeId, deadline: Deadline) -> Node:
         """The node to remove, if several have one address: the one that is named, else one that does not answer."""
@@ -153,6 +178,17 @@ class NodeChanges:
                 f"name one of {names} by its identifier: none of them answers ({error.message})"
             ) from error
         return next(node for node in nodes if node.identifier != peer.node.identifier)
+
+
+def _addition(state: MetaState, new: Introduction) -> Payload | None:
+    """The entry that adds a node. None if another identifier would give it a better place for its zone."""
+    roster, node = state.roster, new.node
+    if roster is None or not supports(state.format, Feature.ZONES):
+        return add_node_payload(node)
+    arrival = arrival_of(new, roster)
+    ring, place = state.zones.planned_ring(roster, arrival.replaced), Place(node.identifier, zone_of(new.zone, node.ip))
+    is_best = is_best_place(ring, place, roster.table.replica_num, arrival.predecessor(roster))
+    return arrival.payload(node) if is_best else None
 
 
 def _refusal(roster: Roster, nodes: list[Node]) -> int | None:

@@ -8,7 +8,7 @@ from iotdb_cluster.wire import structs
 
 _ALIKE = (
     "cluster_id", "seed_list", "blind", "replica_num", "slot_count", "hash_seed", "cluster_name", "release",
-    "client_port", "time_ms", "is_disk_low", "refusal", "removed_at",
+    "client_port", "time_ms", "is_disk_low", "refusal", "removed_at", "replaces",
 )  # fmt: skip
 """The fields that an introduction and its struct have in the same form."""
 
@@ -31,6 +31,7 @@ def introduction(struct: structs.Introduction) -> Introduction:
         required_format=max(FORMAT_2, struct.format_version),
         newest_format=struct.newest_format or FORMAT_2,
         members=tuple([node_of(node) for node in struct.members or ()]),
+        zone=struct.zone or "",
         is_old_copy=bool(struct.old_copy),
     )
 
@@ -46,5 +47,6 @@ def introduction_struct(own: Introduction) -> structs.Introduction:
         format_version=1 if own.required_format == FORMAT_2 else own.required_format,
         newest_format=own.newest_format,
         members=[node_struct(node) for node in own.members],
+        zone=own.zone or None,
         old_copy=own.is_old_copy or None,
     )

@@ -73,6 +73,7 @@ def meta_service(parts: ClusterPorts) -> Service:
     service = MetaService(parts)
     methods = _raft_methods(service) | {
         "addNode": Method(service.add_node, MIRRORED),
+        "findPlace": Method(service.find_place, NODE),
         "removeNode": Method(service.remove_node, MIRRORED),
         "setReplicas": Method(service.set_replicas, NODE),
         "resetPassword": Method(service.reset_password, NODE),

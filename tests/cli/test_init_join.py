@@ -69,6 +69,19 @@ def test_a_further_machine_inherits_all_but_the_address_and_the_paths(tmp_path):
     assert 0o600 == stat.S_IMODE((tmp_path / "pi3" / "conf" / "iotdb-cluster.yaml").stat().st_mode)
 
 
+def test_a_further_machine_never_inherits_the_zone(tmp_path):
+    init("10.0.0.1@north")
+    assert_refused("pass 10.0.0.2@ZONE", "10.0.0.2", "--join")
+    init("10.0.0.2@south", "--join")
+    assert "south" == load(tmp_path / "10.0.0.2" / "conf").settings.zone
+
+
+def test_the_verdict_on_zones_counts_the_members_and_the_new_machines(tmp_path):
+    with cluster_here(tmp_path, zone="north", cluster_secret=SECRET, password="not the default"):
+        assert "warning: the cluster will not survive" in init("127.0.0.2@north", "127.0.0.3@south", "--join")
+        assert "any one of its 3 zones" in init("127.0.0.4@gate", "127.0.0.5@south", "--join")
+
+
 def test_certificates_come_only_from_the_authority_that_the_cluster_trusts(tmp_path):
     init("10.0.0.1", "--tls")
     init("10.0.0.9", "--dir", "other", "--tls")

@@ -76,6 +76,10 @@ def test_a_given_password_is_kept_and_not_printed(tmp_path, password):
         (["0.0.0.0"], "other nodes can connect to"),
         (["a:9003", "b"], "a:9003"),
         (["a,b,c"], "a,b,c"),
+        (["a@north", "b"], "b has no zone"),
+        (["a@", "b@south"], "must not be empty"),
+        (["a@hall 1"], "letters, digits"),
+        (["a@north", "a@south", "b@gate"], "listed twice"),
         (["127.0.0.1", "10.0.0.2"], "127.0.0.1"),
     ],
 )
@@ -83,6 +87,18 @@ def test_a_bad_host_is_named_and_nothing_is_written(tmp_path, hosts, expected):
     with pytest.raises(ClusterError, match=re.escape(expected)):
         run("init", *hosts)
     assert [] == list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("zones", "verdict"),
+    [
+        ("aabbcc", "the cluster will survive the loss of any one of its 3 zones (a, b, c)"),
+        ("aab", "will not survive the loss of the zone a. Add 1 node in the zone b and 2 nodes in a new zone."),
+    ],
+)
+def test_init_writes_the_zones_and_says_whether_each_may_fail(tmp_path, zones, verdict):
+    assert verdict in run("init", *(f"[fd00::{number}]@{zone}" for number, zone in enumerate(zones, 1)))
+    assert zones == "".join(load(home / "conf").settings.zone for home in sorted(tmp_path.glob("fd00*")))
 
 
 def test_init_overwrites_nothing(tmp_path):

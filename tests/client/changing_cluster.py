@@ -26,7 +26,7 @@ def report(members, me=1, **known):
         node=Node("a", 1, NodeId(me), 2),
         client_port=3,
         pid=4,
-        **{"blind": False, **known},
+        **{"blind": False, "zones": dict.fromkeys(members, "hall"), **known},
         version="1",
         cluster_name="cluster",
         cluster_id="00",

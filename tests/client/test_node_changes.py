@@ -61,6 +61,13 @@ def play(monkeypatch):
     return run
 
 
+def test_a_removal_that_leaves_a_zone_with_a_majority_warns_and_goes_on(play):
+    zones = dict(enumerate("abcabc", 1))
+    outcome, said = play([-1], [report(list(zones), zones=zones, replica_num=3), report([1, 2, 4, 5, 6])])
+    assert (RemovalResult.GONE, "removed") == (outcome, said[1])
+    assert said[0].startswith("warning: the cluster will not survive the loss of the zone a or b. Add 1 node in the")
+
+
 def test_a_removal_shows_what_is_left_and_ends_with_0_when_the_node_is_gone(play):
     leaving = {"states": {LEAVER: "leaving"}, "group_members": {NodeId(1): (NodeId(1), LEAVER)}}
     draining = report([1, 2, 3], slots={LEAVER: 40}, moves=(move(LEAVER, OTHER), move(OTHER, ME)), **leaving)

@@ -59,6 +59,11 @@ def test_the_progress_is_said_until_every_group_has_its_members(play):
     ] == play([None], reports)
 
 
+def test_the_verdict_on_zones_follows_the_change(play):
+    said = play([None], [seen(3, 3, 3, 3, zones={1: "north", 2: "south", 3: "gate"})])
+    assert "the cluster will survive the loss of any one of its 3 zones (gate, north, south)" == said[-1]
+
+
 def test_a_busy_cluster_is_asked_again_and_a_silent_node_is_passed_over(play):
     said = play([BUSY, Unreachable("nobody there"), None], [seen(3, 3, 3, 3)])
     assert [

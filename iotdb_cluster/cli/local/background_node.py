@@ -4,9 +4,11 @@ This module only needs the libraries of a node. So the scripts work on machines 
 """
 
 import argparse
+import errno
 import fcntl
 import json
 import os
+import socket
 import subprocess
 import sys
 import time
@@ -72,6 +74,7 @@ class BackgroundNode:
             raise CommandRefused(f"the node in {self.directory} runs already{f' as process {pid}' if pid else ''}")
         if show_address:
             self._say(self._configuration.summary)
+        is_http_port_taken = self._is_http_port_taken()
         process = self._run("-s", *(["--show-address"] if show_address else []))
         ends_at_s = time.monotonic() + START_TIMEOUT_S
         up_since_s = float("inf")
@@ -85,6 +88,8 @@ class BackgroundNode:
                 self._say(f"node started as process {process.pid}: {state.words}")
                 if show_address and state.is_up and state.is_settled and report is not None:
                     self._show_addresses(report)
+                elif is_http_port_taken:
+                    self._say(self._no_http_line())
                 return 0
             time.sleep(POLL_S)
         self._say(
@@ -113,7 +118,22 @@ class BackgroundNode:
             if any("gateway_ended" in line or "node_ends" in line for line in lines):
                 break
             time.sleep(POLL_S)
+        return self._no_http_line()
+
+    def _no_http_line(self) -> str:
         return f"warning: HTTP is not served on port {self.settings.http_port}; see {self.directory}/log/gateway.log"
+
+    def _is_http_port_taken(self) -> bool:
+        """The gateway starts after the node, and a script does not wait for it. But this failure is known before."""
+        if not self.settings.http_port:
+            return False
+        host = self.settings.http_bind_address
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        try:
+            socket.create_server((host, self.settings.http_port), family=family).close()
+        except OSError as error:
+            return error.errno == errno.EADDRINUSE
+        return False
 
     def _run(self, *options: str) -> subprocess.Popen[bytes]:
         make_directories(self.directory / "log")
@@ -179,9 +199,9 @@ class BackgroundNode:
         """Start the node, unless it runs. Wait until it is in the cluster; raises `NodeEnded` or `CommandRefused`."""
         return self._join().wait(timeout_s)
 
-    def _join(self, cluster: Report | None = None) -> JoinWatch:
+    def _join(self, cluster: Report | None = None, replaced: Node | None = None) -> JoinWatch:
         """Start the node, unless it runs. It joins `cluster`, or else the cluster of its seed nodes."""
-        options = ["-a"]
+        options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}"]
         if cluster is not None:
             seeds = {node.meta_address: SeedNode(node.ip, node.meta_port, node.data_port) for node in cluster.members}
             options += ["--seed-nodes", seed_nodes_text(seeds.values())]
@@ -246,10 +266,10 @@ class BackgroundNode:
     def _take_place_of(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
         """Add this node, and remove `gone` from the cluster that `report` describes."""
         if report.change is None:
-            self._join(report).wait(timeout_s)
+            self._join(report, gone).wait(timeout_s)
         else:
             # The earlier change may wait for the old node. Then it ends only after that node's removal has begun.
-            self._join(report).wait_until_on_ring(timeout_s)
+            self._join(report, gone).wait_until_on_ring(timeout_s)
         others = [node.meta_address for node in report.members if node != gone]
         return Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier).run(timeout_s, wait=True)
 

@@ -4,7 +4,7 @@ import os
 import secrets
 import socket
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,9 +14,12 @@ from iotdb_cluster.cli.local.new_configuration import (
     address_settings,
     check_unused,
     directory_settings,
+    split_zones,
     write_directory,
 )
 from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
@@ -27,6 +30,8 @@ from iotdb_cluster.node.config import Configuration, load
 from iotdb_cluster.node.config_text import with_settings
 from iotdb_cluster.settings import SeedNode, Settings, host_fault, is_loopback, new_secret, seed_nodes_text
 from iotdb_cluster.types.identity import Node, address_text
+from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.zones import zone_of
 
 if TYPE_CHECKING:
     from iotdb_cluster.cli.local.authority import Authority
@@ -36,7 +41,7 @@ OF_ONE_MACHINE = frozenset(
     {
         *TLS_FILES,
         *("local_ip", "bind_address", "http_bind_address", "http_nodes", "http_tls_cert", "http_tls_key"),
-        *("pg_bind_address", "data_dir", "log_file", "cluster_secret_file"),
+        *("pg_bind_address", "data_dir", "log_file", "cluster_secret_file", "zone"),
     }
 )
 """The settings that a further machine does not inherit."""
@@ -53,9 +58,7 @@ def write_joining_configurations(
     `CommandRefused` or `StartRefused` before anything is written.
     """
     existing = load(conf)
-    growth = _Growth(
-        existing, _members(existing), [host.strip("[]") for host in hosts], authority_directory is not None
-    )
+    growth = _Growth(existing, _running_report(existing), *split_zones(hosts), authority_directory is not None)
     growth.check()
     changes = growth.changes()
     changed_file = with_settings(existing.file, changes) if changes else None
@@ -75,17 +78,28 @@ def write_joining_configurations(
             # While an authority is being replaced, this file holds both.
             write_file(home / "conf" / "tls" / "ca.pem", Path(existing.settings.tls_ca).read_bytes(), 0o644)
     lines.append("the cluster keeps its users and passwords")
-    return [*lines, *growth.warnings(), *growth.next_steps(directory, needs_restart=bool(changes), systemd=systemd)]
+    return [
+        *lines,
+        *growth.warnings(),
+        *growth.forecast(),
+        *growth.next_steps(directory, needs_restart=bool(changes), systemd=systemd),
+    ]
 
 
 @dataclass(frozen=True)
 class _Growth:
-    """The step from an existing node to further `hosts`. `members` is empty if the node does not run."""
+    """The step from an existing node to further `hosts`. `report` is None if the node does not run."""
 
     existing: Configuration
-    members: tuple[Node, ...]
+    report: Report | None
     hosts: Sequence[str]
+    zones: Mapping[str, str]
+    """The zone that the user has named for each host, or the empty string."""
     has_authority: bool
+
+    @property
+    def members(self) -> tuple[Node, ...]:
+        return () if self.report is None else self.report.members
 
     @property
     def _settings(self) -> Settings:
@@ -136,6 +150,8 @@ class _Growth:
                 raise CommandRefused(f"{host} is listed twice")
             if host == self._settings.local_ip:
                 raise CommandRefused(f"{host} is the address of the existing node; pass only those of new machines")
+            if self._settings.zone and not self.zones[host]:
+                raise CommandRefused(f"{host} has no zone, but the existing node has one: pass {host}@ZONE")
             if is_loopback(host) and not is_loopback(self._settings.local_ip):
                 raise CommandRefused(f"{host}: the other machines cannot reach this address; pass the real one")
 
@@ -175,7 +191,7 @@ class _Growth:
         members = [SeedNode(node.ip, node.meta_port, node.data_port) for node in self.members] or settings.seeds
         added = [SeedNode(each, settings.local_meta_port, settings.local_data_port) for each in self.hosts]
         values = {name: value for name, value in self.existing.chosen.items() if name not in OF_ONE_MACHINE}
-        values |= address_settings(host) | directory_settings(systemd=systemd)
+        values |= address_settings(host, self.zones[host]) | directory_settings(systemd=systemd)
         values["seed_nodes"] = seed_nodes_text(
             {(seed.ip, seed.meta_port): seed for seed in (*members, *added)}.values()
         )
@@ -212,6 +228,20 @@ class _Growth:
             )
         return lines
 
+    def forecast(self) -> list[str]:
+        """Whether the cluster survives the loss of a zone after all steps."""
+        if self.report is None or self._leaves_loopback:
+            return []
+        plan = ZonePlan.of_cluster(Survey([self.report]))
+        for host in self.hosts:
+            plan = plan.with_node(address_text((host, self._settings.local_meta_port)), zone_of(self.zones[host], host))
+        return (replace(plan, replica_num=Settings().replica_num) if self._gets_replicas else plan).forecast()
+
+    @property
+    def _gets_replicas(self) -> bool:
+        """True if the new hosts make the usual number of replicas possible."""
+        return len(self.members) < Settings().replica_num <= len(self.members) + len(self.hosts)
+
     def next_steps(self, directory: Path, *, needs_restart: bool, systemd: bool) -> list[str]:
         steps = []
         if needs_restart:
@@ -232,16 +262,16 @@ class _Growth:
             steps.append(f"{where} run 'iotdb-cluster {command}'{as_service}")
         if self._leaves_loopback:
             steps.append(f"there, run 'iotdb-cluster remove {self._own_address}'")
-        elif len(self.members) < Settings().replica_num <= len(self.members) + len(self.hosts):
+        elif self._gets_replicas:
             steps.append(f"run 'iotdb-cluster replicas {Settings().replica_num}', so that one node may fail")
         return [f"next: {step}" for step in steps]
 
 
-def _members(existing: Configuration) -> tuple[Node, ...]:
-    """The nodes of the cluster; none if the existing node does not run."""
+def _running_report(existing: Configuration) -> Report | None:
+    """The report of the existing node; None if it does not run."""
     settings = existing.settings
     if not is_in_use(Path(settings.data_dir, LOCK_FILE)):
-        return ()
+        return None
     remember_configuration(settings)
     try:
         report = ask_report((settings.local_ip, settings.local_meta_port))
@@ -253,7 +283,7 @@ def _members(existing: Configuration) -> tuple[Node, ...]:
         raise CommandRefused(
             f"the node of {existing.file} has not met its cluster yet; 'iotdb-cluster status' says why"
         )
-    return report.members
+    return report
 
 
 def _accepts_default_password(settings: Settings) -> bool:

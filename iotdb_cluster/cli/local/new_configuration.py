@@ -9,12 +9,15 @@ from pathlib import Path
 from string import Template
 from typing import TYPE_CHECKING, Any
 
+from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
 from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_text
+from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.zones import zone_fault, zone_of
 
 if TYPE_CHECKING:
     from iotdb_cluster.cli.local.authority import Authority
@@ -39,13 +42,13 @@ def write_configurations(
 
     Without hosts, the node listens on loopback. Raises `CommandRefused` or `StartRefused` before anything is written.
     """
-    hosts = [host.strip("[]") for host in hosts]
+    hosts, zones = split_zones(hosts)
     shared = _shared_settings(hosts, password, systemd=systemd)
     shared |= REQUIRE_TLS if authority_directory else {}
     if len(hosts) > 1:
-        nodes = {directory / host: address_settings(host) | shared for host in hosts}
+        nodes = {directory / host: address_settings(host, zones[host]) | shared for host in hosts}
     else:
-        nodes = {directory: (address_settings(hosts[0]) if hosts else {}) | shared}
+        nodes = {directory: (address_settings(hosts[0], zones[hosts[0]]) if hosts else {}) | shared}
     on_loopback = [values.get("local_ip") for values in nodes.values() if Settings(**values).is_loopback_only]
     if 0 < len(on_loopback) < len(nodes):
         raise CommandRefused(f"{on_loopback[0]}: the other machines cannot reach this address; pass the real one")
@@ -62,9 +65,27 @@ def write_configurations(
         lines.append(PLAIN_TEXT_WARNING)
     if len(hosts) == 2:
         lines.append("warning: two nodes stop serving if either fails; three tolerate the loss of one")
+    else:
+        port = Settings().local_meta_port
+        seeds = {address_text((host, port)): zone_of(zones[host], host) for host in hosts}
+        lines += ZonePlan.of_seeds(seeds, shared["replica_num"]).forecast() if seeds else []
     step = f"follow the steps at the top of {UNIT_NAME}" if systemd else "run 'iotdb-cluster start -d'"
     where = "copy each directory to its machine, and there" if len(hosts) > 1 else f"in {directory.resolve()},"
     return [*lines, f"next: {where} {step}"]
+
+
+def split_zones(arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+    """The hosts in arguments of the form HOST[@ZONE], and the zone that each names. Raises `CommandRefused`."""
+    hosts, zones = [], {}
+    for argument in arguments:
+        host, separator, zone = argument.partition("@")
+        if fault := ("must not be empty" if separator and not zone else zone_fault(zone)):
+            raise CommandRefused(f"{argument!r}: the zone after @ {fault}")
+        hosts.append(host.strip("[]"))
+        zones[hosts[-1]] = zone
+    if any(zones.values()) and (unnamed := [host for host in hosts if not zones[host]]):
+        raise CommandRefused(f"{unnamed[0]} has no zone, but other hosts have one: pass {unnamed[0]}@ZONE")
+    return hosts, zones
 
 
 def check_unused(homes: Iterable[Path]) -> None:
@@ -110,7 +131,11 @@ def directory_settings(*, systemd: bool) -> dict[str, Any]:
     return {"data_dir": SYSTEMD_DATA_DIR} if systemd else {"data_dir": "data", "log_file": "log/node.log"}
 
 
-def address_settings(host: str) -> dict[str, Any]:
+def address_settings(host: str, zone: str) -> dict[str, Any]:
+    return _listening_settings(host) | ({"zone": zone} if zone else {})
+
+
+def _listening_settings(host: str) -> dict[str, Any]:
     try:
         ipaddress.ip_address(host)
     except ValueError:

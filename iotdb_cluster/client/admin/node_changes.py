@@ -6,6 +6,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import MB, describe_moves
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused, NoLeader, OutcomeUnknown, RequestError, StatusCode, Unreachable
@@ -54,6 +56,10 @@ class _Watch:
             self._said = what
             self.say(what)
 
+    def _tell_forecast(self, plan: ZonePlan) -> None:
+        for line in plan.forecast():
+            self._tell(line)
+
 
 @dataclass
 class Removal(_Watch):
@@ -84,6 +90,7 @@ class Removal(_Watch):
         if refusal is not None:
             self._tell(f"not removed: {refusal}")
             return RemovalResult.REFUSED
+        self._tell_forecast(_zone_plan(report).without(known if len(known) == 1 else ()))
         if not wait:
             self._tell("the node leaves by itself from here on; 'iotdb-cluster status' shows how far it is")
             return RemovalResult.LEAVING
@@ -158,10 +165,12 @@ class ReplicaChange(_Watch):
         ends_at_s = time.monotonic() + timeout_s
         while not self._is_entered():
             self._pause(ends_at_s, "nothing was changed, as far as is known")
-        while (left := self._left()) is not None:
+        while (left := self._left(report := _first_report(self.asked))) is not None:
             self._tell(left)
             self._pause(ends_at_s, "the change continues in the background")
         self._tell(f"every data group has {counted(self.count, 'replica')}")
+        if report is not None:
+            self._tell_forecast(_zone_plan(report))
 
     def _is_entered(self) -> bool:
         """Ask each node in turn. False if the cluster is busy; raises `CommandRefused` if it refuses."""
@@ -177,9 +186,8 @@ class ReplicaChange(_Watch):
                 return True
         return False
 
-    def _left(self) -> str | None:
+    def _left(self, report: Report | None) -> str | None:
         """Describe what is left to do. None if every data group has its members."""
-        report = _first_report(self.asked)
         if report is None:
             return "no node responds"
         if report.replica_num != self.count:
@@ -201,6 +209,10 @@ def _first_report(asked: Sequence[Address], avoided: Address | None = None) -> R
     """The report of a node that knows its cluster. `avoided` is asked last, because it may stop at any moment."""
     reports = (ask_report(each, timeout_ms=REPORT_TIMEOUT_MS) for each in sorted(asked, key=lambda at: at == avoided))
     return next((report for report in reports if report is not None and not report.blind), None)
+
+
+def _zone_plan(report: Report) -> ZonePlan:
+    return ZonePlan.of_cluster(Survey([report]))
 
 
 def _waits_for(report: Report, leaving: frozenset[NodeId] = frozenset()) -> str:
@@ -274,6 +286,8 @@ class JoinWatch(_Watch):
         """Return the report of the node once it and all of its replicas are in; raises `CommandRefused`."""
         report = self._wait_until(lambda report: describe_join(report) is None, timeout_s)
         self._tell(f"node {report.node.identifier} is in: {_share(report)}")
+        if report.node.identifier not in report.successors.values():  # Otherwise the removal follows, and says it.
+            self._tell_forecast(_zone_plan(report))
         for advice in filter(None, (each.advice for each in report.databases.values())):
             self.say(advice)
         return report

@@ -8,11 +8,14 @@ from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import NotAuthenticated, RequestError, StartRefused
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.partition.zones import IDENTIFIERS, seed_ranges
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.report import NO_ANSWER_YET, ForeignCaller
+from iotdb_cluster.types.zones import zone_of
 
 log = structlog.get_logger()
 
@@ -32,7 +35,7 @@ class Bootstrapper:
         self._others = others
         self._node = node
         self._seeds = context.settings.seeds
-        self._met: dict[tuple[str, int], Node] = {}
+        self._met: dict[tuple[str, int], Introduction] = {}
         self._said: dict[str, str] = {}
         self._absent: dict[str, str] = {}
         self._built: frozenset[Node] = frozenset()
@@ -85,8 +88,8 @@ class Bootstrapper:
         self._say(address, f"met {peer.node}")
         if peer.node.identifier == self._context.me.identifier and (ip, meta_port) < self._context.me.meta_address:
             # Of two seed nodes with the same identifier, the one with the higher address takes a new one.
-            self._node.regenerate_identifier()
-        self._met[ip, meta_port] = peer.node
+            self._node.regenerate_identifier(IDENTIFIERS)
+        self._met[ip, meta_port] = peer
 
     def _check_place(self, peer: Introduction) -> None:
         """Raise `StartRefused` if the seed node belongs to a cluster without this node."""
@@ -100,11 +103,30 @@ class Bootstrapper:
             )
 
     def _bootstrap_if_complete(self) -> None:
-        nodes = [self._context.me, *(self._met[address] for address in sorted(self._met))]
-        complete = len(nodes) == len(self._seeds) and len({node.identifier for node in nodes}) == len(nodes)
-        if complete and frozenset(nodes) != self._built:
+        if len(self._met) + 1 < len(self._seeds) or not self._take_places():
+            return
+        nodes = [self._context.me, *(self._met[address].node for address in sorted(self._met))]
+        if len({node.identifier for node in nodes}) == len(nodes) and frozenset(nodes) != self._built:
             self._built = frozenset(nodes)
             self._context.runtime.call_soon(lambda: self._node.bootstrap_cluster(nodes))
+
+    def _take_places(self) -> bool:
+        """Take the place on the ring that suits the zones of all seed nodes. True once each of them has its place.
+
+        No node bootstraps before that, so none relies on an identifier that will change. A node of an earlier release
+        would not wait. With such a node, and after the bootstrap, all identifiers stay as they are.
+        """
+        own = self._introductions.own()
+        seeds = [seed for _, seed in sorted({**self._met, own.node.meta_address: own}.items())]
+        if not all(seed.blind and supports(seed.newest_format, Feature.ZONES) for seed in seeds):
+            return True
+        ranges = seed_ranges([zone_of(seed.zone, seed.node.ip) for seed in seeds], own.replica_num)
+        misplaced = {
+            seed.node: among for seed, among in zip(seeds, ranges, strict=True) if seed.node.identifier not in among
+        }
+        if own.node in misplaced:
+            self._node.regenerate_identifier(misplaced[own.node])
+        return not misplaced
 
     def _say(self, address: str, what: str) -> None:
         if self._said.get(address) != what:

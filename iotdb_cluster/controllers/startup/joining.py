@@ -8,11 +8,13 @@ from iotdb_cluster.controllers.own_node import OwnNode
 from iotdb_cluster.errors import MalformedInput, NotAuthenticated, RemoteError, RequestError, StartRefused
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.view import ClusterView
+from iotdb_cluster.partition.zones import IDENTIFIERS
 from iotdb_cluster.payloads.tables import decode_table
 from iotdb_cluster.pending import pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.peers import AGREE, IDENTIFIER_CONFLICT
-from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.introduction import Introduction
 
 log = structlog.get_logger()
 
@@ -103,19 +105,21 @@ class Joiner:
             return None, True
         self._has_found_cluster = True
         try:
-            await self._ask_to_be_added(peer.node)
+            await self._ask_to_be_added(peer)
         except RemoteError as refusal:
             self._say(ip, meta_port, refusal.message)
         except RequestError as error:
             self._say(ip, meta_port, f"no answer: {error.message}")
         return None, True
 
-    async def _ask_to_be_added(self, seed: Node) -> None:
-        context = self._context
+    async def _ask_to_be_added(self, peer: Introduction) -> None:
+        context, seed = self._context, peer.node
         answer, table = await context.peers.add_node(seed, context.me)
         self._say(*seed.meta_address, f"{seed} answers {answer}")
         if answer == IDENTIFIER_CONFLICT:
-            await self._node.take_new_identifier()
+            has_zones = supports(peer.required_format, Feature.ZONES)
+            among = await context.peers.find_place(seed, self._introductions.own()) if has_zones else IDENTIFIERS
+            await self._node.take_new_identifier(among)
         elif answer == AGREE and table is not None:
             self._meet_nodes(table)
 

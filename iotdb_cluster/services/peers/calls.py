@@ -203,6 +203,13 @@ class PeerCalls:
             raise NotReady(f"{of} has not applied all {index} entries of its meta log yet")
         return report.members
 
+    async def find_place(self, seed: Node, new: Introduction) -> range:
+        arguments, timeout_ms = (nodes.introduction_struct(new),), self._settings.connection_time_out_ms
+        answer = await self.transport.call(seed, Port.META, "findPlace", arguments, timeout_ms)
+        if not 0 < answer.first <= answer.last:
+            raise MalformedInput(f"{seed} offers the identifiers from {answer.first} to {answer.last}")
+        return range(answer.first, answer.last + 1)
+
     async def add_node(self, seed: Node, new: Node) -> tuple[int, bytes | None]:
         timeout_ms = self._settings.connection_time_out_ms
         answer = await self.transport.call(seed, Port.META, "addNode", (nodes.node_struct(new),), timeout_ms)

@@ -4,7 +4,7 @@ from iotdb_cluster.payloads.tables import encode_table, layout_of
 from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.node_changes import NodeChanges
 from iotdb_cluster.requests.statements.accounts import AccountStatements
-from iotdb_cluster.rpc.nodes import node_of, node_struct
+from iotdb_cluster.rpc.nodes import introduction, node_of, node_struct
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.services.peers.raft import Caller, ClusterPorts, RaftService
 from iotdb_cluster.sql.account_statements import AlterUser
@@ -28,6 +28,10 @@ class MetaService(RaftService):
         answer, table = await self._changes.add(node_of(struct), host_of(caller.name))
         encoded = None if table is None else encode_table(layout_of(table))
         return structs.AddNodeResponse(respNum=answer, partitionTableBytes=encoded)
+
+    async def find_place(self, struct: structs.Introduction, caller: Caller) -> structs.IdentifierRange:
+        identifiers = self._changes.find_place(introduction(struct))
+        return structs.IdentifierRange(first=identifiers[0], last=identifiers[-1])
 
     async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
         """Remove the node at this address; other fields are ignored, as in IoTDB 0.10."""

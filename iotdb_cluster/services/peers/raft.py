@@ -23,6 +23,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.partition.zones import IDENTIFIERS
 from iotdb_cluster.payloads.plans import decode_plan, stored_plan, target_of
 from iotdb_cluster.payloads.schemas import encode_schemas
 from iotdb_cluster.query.fragments.mirrored import MirroredReads
@@ -153,7 +154,7 @@ class RaftService:
             response = convert.heartbeat_response(answer, self._node.context.me, request.header)
         if request.requireIdentifier and response.term == Verdict.AGREE:
             if request.regenerateIdentifier:
-                self._parts.own.regenerate_identifier()
+                self._parts.own.regenerate_identifier(IDENTIFIERS)
             response.followerIdentifier = self._node.context.me.identifier
         return response
 
