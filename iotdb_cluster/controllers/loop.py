@@ -105,7 +105,7 @@ class ControlLoop:
         """Replicas first, then for each group that this node leads: members, leadership, moves."""
         self._replicas.reconcile()
         self.notices.send(now_ms)
-        self._leadership.check_links(now_ms)
+        self._leadership.check_node(now_ms)
         meta = self._cluster.member
         if meta is None or meta.state.roster is None or not meta.is_up_to_date:
             return

@@ -2,18 +2,22 @@
 
 Raft keeps a leader that reaches a majority, although other nodes cannot send it their writes. So the nodes probe each
 other, and pass on what they found. A node that nobody reaches is simply down, and counts for nothing here.
+The probes also tell how fast each disk is, and which nodes are reluctant to lead.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
 import structlog
 
+from iotdb_cluster.controllers.disk_watch import DiskWatch
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.links import Links
+from iotdb_cluster.types.links import Links, Reluctance
 from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
@@ -42,7 +46,8 @@ class Reachability:
         self._context = context
         self._round_ms = max(ROUND_MS, context.settings.election_timeout_min_ms)
         self._next_round_ms = 0
-        self._own = Links()
+        self.disk = DiskWatch(context)
+        self._own = Links(should_lead=not context.settings.avoid_leading)
         self._heard: dict[NodeId, HeardLinks] = {}
         self._has_answered: dict[NodeId, bool] = {}
         self._probing: set[NodeId] = set()
@@ -57,6 +62,22 @@ class Reachability:
 
     def should_lead(self, peer: NodeId) -> bool:
         return peer not in self._heard or self._heard[peer].links.should_lead
+
+    @property
+    def own_reluctance(self) -> Reluctance:
+        if self.disk.is_slow:
+            return Reluctance.SLOW_DISK
+        return Reluctance.AVOIDS_LEADING if self._context.settings.avoid_leading else Reluctance.NONE
+
+    def reluctance_of(self, peer: NodeId) -> Reluctance:
+        """What another node has said last, however long ago. A node with a slow disk may answer late."""
+        return self._heard[peer].links.reluctance if peer in self._heard else Reluctance.NONE
+
+    def reluctant_nodes(self) -> Mapping[NodeId, Reluctance]:
+        """All nodes that have a reason not to lead, maybe including this one."""
+        known = {peer: self.reluctance_of(peer) for peer in list(self._heard)}
+        known[self._context.me.identifier] = self.own_reluctance
+        return {node: reluctance for node, reluctance in known.items() if reluctance}
 
     def is_connected(self, peer: NodeId, now_ms: int) -> bool:
         """True if all links of a node work now, as far as this one has heard. It may have been cut off a moment ago."""
@@ -79,9 +100,12 @@ class Reachability:
     def exchange(self, peer: NodeId, links: Links) -> Links:
         """Note the links of another node, and return those of this one."""
         self._heard[peer] = HeardLinks(self._context.clock.now_ms(), links)
+        if self._own.disk_speed is not None and self._context.is_disk_hanging:
+            # No round ends while the turn waits for the disk.
+            return replace(self._own, reluctance=Reluctance.SLOW_DISK)
         return self._own
 
-    def probe(self, nodes: Iterable[Node], now_ms: int, *, tells_disk: bool = False) -> bool:
+    def probe(self, nodes: Iterable[Node], cluster_format: int, now_ms: int) -> bool:
         """Judge the last round and begin the next one, if it is due. Returns whether it was."""
         if now_ms < self._next_round_ms:
             return False
@@ -91,8 +115,14 @@ class Reachability:
         answering = frozenset(peer for peer in peers if self._has_answered.get(peer) and peer not in self._probing)
         silent = frozenset(peers.keys() & (self._has_answered.keys() | self._probing)) - answering
         self._judge(self._broken_links(peers, silent, now_ms))
-        should_lead = not (self._bad_rounds or self._rounds_to_wait)
-        self._own = Links(answering, silent, should_lead, self._spare_mb() if tells_disk else None)
+        spare_mb = self._spare_mb() if supports(cluster_format, Feature.AUTO_GROUPS) else None
+        recent = self._recent_links(peers, now_ms)
+        speed = self.disk.end_round([recent[peer].disk_speed if peer in recent else None for peer in peers], now_ms)
+        should_lead = not (self._bad_rounds or self._rounds_to_wait or self.disk.has_just_stalled(now_ms))
+        if supports(cluster_format, Feature.RELUCTANT_NODES):
+            self._own = Links(answering, silent, should_lead, spare_mb, self.own_reluctance, speed)
+        else:
+            self._own = Links(answering, silent, should_lead and not self.own_reluctance, spare_mb)
         for peer in sorted(peers.keys() - self._probing):
             self._probing.add(peer)
             self._context.peers.probe(peers[peer], self._own, self._round_ms, partial(self._probed, peer))

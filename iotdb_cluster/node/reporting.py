@@ -107,6 +107,8 @@ def node_report(
         },
         election_timeout_ms=context.settings.election_timeout_max_ms,
         cut_off_from=reachability.cut_off_from,
+        disk=reachability.disk.report(now_ms),
+        avoids_leading=context.settings.avoid_leading,
         called_by=called_by,
         foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
         damaged_groups=_damaged_groups(state, groups, is_under_repair),

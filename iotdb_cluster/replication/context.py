@@ -34,7 +34,7 @@ class Submit(Protocol):
 class Context:
     """Dependencies of a member, so that the simulator can replace them.
 
-    Only `me` and `is_closing` change. A node may take another identifier until others rely on it.
+    Only `me`, `is_closing` and `slow_nodes` change. A node may take another identifier until others rely on it.
     """
 
     me: Node
@@ -51,6 +51,13 @@ class Context:
     hasher: Hasher
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
+    slow_nodes: frozenset[NodeId] = frozenset()
+    """The nodes that reads avoid: those that have found their disks slow, and this one for a while after a stall."""
+
+    @property
+    def is_disk_hanging(self) -> bool:
+        """True while a turn has waited for the disk so long that the groups of this node elect other leaders."""
+        return self.runtime.sync_times.running_ms >= self.settings.election_timeout_max_ms
 
     def write_deadline(self) -> Deadline:
         return Deadline.after(self.clock, self.settings.write_deadline_ms)

@@ -113,13 +113,13 @@ class GroupClient:
     async def any_member(self, group: GroupId, call: Callable[[Node, int], Awaitable[T]], deadline: Deadline) -> T:
         """Return the first answer of another member. Only for calls that change nothing.
 
-        Members that gave no answer lately are asked last. `call` gets the member and its share of the time in ms.
+        `call` gets the member and its share of the time in ms.
         Raises `SlotMoving` if the request must be routed again: the slot has moved, the group has ended, or no member
         that answers has a replica.
         """
         context = self._context
         members = [node for node in self._members_of(group) if node.identifier != context.me.identifier]
-        members.sort(key=lambda node: self._is_silent(node.identifier))
+        members.sort(key=lambda node: self._drawbacks(group, node.identifier))
         if not members:
             # This node asks others only while it cannot read its own replica.
             raise SlotMoving(f"the only replica of the data group of header {group} is not ready")
@@ -136,6 +136,14 @@ class GroupClient:
         if isinstance(refusal, NoReplica):
             raise SlotMoving(f"no node that answers has a replica of the data group of header {group}") from refusal
         raise refusal
+
+    def _drawbacks(self, group: GroupId, member: NodeId) -> tuple[bool, ...]:
+        """Sorts the members for a read. Silent ones come last, after those with a slow disk.
+
+        The leader comes first if this node knows it, because a follower may have to catch up before it answers.
+        """
+        own = self._local(group)
+        return self._is_silent(member), member in self._context.slow_nodes, own is None or own.leader != member
 
     async def leader(
         self, group: GroupId, plans: Sequence[bytes], deadline: Deadline, *, may_share: bool = False

@@ -300,14 +300,16 @@ class RaftMember(ABC):
             if self._leads_alone:
                 # The core would answer the same, but only after the current turn, which may wait for the disk.
                 return self.raft.commit_index
-            token: Pending[LogIndex] = Pending()
-            self.context.runtime.post(self.group, ReadIndex(token))
-            try:
-                return await token.within(deadline)
-            except NotLeader as refusal:
-                index = await self._ask_leader(refusal, deadline)
-                if index is not None:
-                    return index
+            # A follower needs no turn to ask its leader. The leader's answer holds even if this member lags.
+            leader = self.raft.leader
+            if leader in (None, self.raft.me):
+                try:
+                    return await self.local_read_index(deadline)
+                except NotLeader as refusal:
+                    leader = refusal.leader
+            index = await self._ask_leader(leader, deadline)
+            if index is not None:
+                return index
             await self._pause_before_retry(attempt, deadline)
             attempt += 1
 
@@ -324,8 +326,8 @@ class RaftMember(ABC):
         else:
             self._reads.add(index, self.applied.index, pending)
 
-    async def _ask_leader(self, refusal: NotLeader, deadline: Deadline) -> LogIndex | None:
-        leader = None if refusal.leader is None else self.context.address_book.find(refusal.leader)
+    async def _ask_leader(self, identifier: NodeId | None, deadline: Deadline) -> LogIndex | None:
+        leader = None if identifier is None else self.context.address_book.find(identifier)
         if leader is None or leader.identifier == self.context.me.identifier:
             return None
         left_ms = deadline.left_ms(self.context.clock.now_ms())

@@ -16,6 +16,7 @@ from iotdb_cluster.logstore.journal import Journal
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Event, Persisted, Propose, ReadIndex, Tick
 from iotdb_cluster.replication.batching import ProposalBatcher
+from iotdb_cluster.replication.sync_times import SyncTimes
 from iotdb_cluster.replication.waiting import Proposal, has_left, refuse
 from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId
 from iotdb_cluster.types.old_wording import NOT_A_MEMBER
@@ -56,6 +57,7 @@ class Runtime:
     ) -> None:
         self._clock = clock
         self.journal = journal
+        self.sync_times = SyncTimes(clock)
         self._wake = wake
         self._turn_max_events = turn_max_events
         self._inbox: deque[tuple[GroupId, Event] | Callable[[], object]] = deque()
@@ -213,7 +215,7 @@ class Runtime:
         """Maintain the log from time to time. True if it needs another turn now."""
         if now_ms < self._tidy_at_ms:
             return False
-        more_to_do = self.journal.maintain(now_ms)
+        more_to_do = self.sync_times.measure(lambda: self.journal.maintain(now_ms), is_sync=False)
         self._tidy_at_ms = now_ms if more_to_do else now_ms + TIDY_INTERVAL_MS
         return more_to_do
 
@@ -258,7 +260,7 @@ class Runtime:
     def _sync(self, now_ms: int) -> None:
         while self.journal.unsynced_bytes or self._after_sync:
             if self.journal.unsynced_bytes:
-                self.journal.sync()
+                self.sync_times.measure(self.journal.sync)
             released, self._after_sync = self._after_sync, []
             saved, self._saved = self._saved, {}
             for act in released:

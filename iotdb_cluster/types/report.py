@@ -159,6 +159,24 @@ class ProcessReport:
 
 
 @dataclass(frozen=True, slots=True)
+class DiskReport:
+    """The speed of the disk of a node's log. The fields after `is_slow` are set only with it."""
+
+    running_sync_ms: int = 0
+    """How long the node has been waiting for its disk at this moment."""
+    is_slow: bool = False
+    """The disk is far slower than those of a majority, or has not been well for long enough since."""
+    is_stalling: bool = False
+    """`sync_ms` and `others_sync_ms` are the times of stalls, not of usual syncs."""
+    sync_ms: int = 0
+    others_sync_ms: int = 0
+    well_ms: int = 0
+    """The time since the disk was last seen to be slow."""
+    hold_ms: int = 0
+    """The node leads again once `well_ms` has reached this."""
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
 
@@ -280,6 +298,9 @@ class Report:
     """The nodes of another cluster that take this address for their member."""
     foreign_members: dict[NodeId, str] = field(default_factory=dict)
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
+    disk: DiskReport = DiskReport()
+    avoids_leading: bool = False
+    """The setting `avoid_leading`."""
     continuous_queries: tuple[QueryReport, ...] = ()
     jobs: tuple[JobReport, ...] = ()
     zone: str | None = None

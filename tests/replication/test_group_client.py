@@ -25,7 +25,7 @@ class Group:
         self.answers = dict(zip(OTHERS, answers, strict=True))
         self.asked: list[int] = []
         clock = MonotonicClock()
-        context: Any = SimpleNamespace(me=ME, clock=clock, peers=None)
+        context: Any = SimpleNamespace(me=ME, clock=clock, peers=None, slow_nodes=frozenset())
         self._clock = clock
         self._group_client = GroupClient(context, lambda group: (ME, *OTHERS), lambda group: None, lambda node: False)
 
@@ -119,7 +119,9 @@ def pauses_of_retries(error, timeout_ms):
     """The pauses between the attempts of a call that always fails with this error, and the error that ends it."""
     clock, attempts_at_ms = SimpleNamespace(time_ms=0), []
     clock.now_ms = lambda: clock.time_ms
-    group_client = GroupClient(SimpleNamespace(me=ME, clock=clock, peers=None), None, None, None)
+    group_client = GroupClient(
+        SimpleNamespace(me=ME, clock=clock, peers=None, slow_nodes=frozenset()), None, None, None
+    )
 
     async def attempt():
         attempts_at_ms.append(clock.time_ms)

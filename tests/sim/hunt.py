@@ -14,6 +14,7 @@ from tests.sim.bugs.cluster.old_copy_bugs import BUGS as OLD_COPY_BUGS
 from tests.sim.bugs.cluster.old_copy_bugs import ROLLBACK_BUGS
 from tests.sim.bugs.cluster.progress_bugs import BUGS as PROGRESS_BUGS
 from tests.sim.bugs.cluster.read_bugs import BUGS as READ_BUGS
+from tests.sim.bugs.cluster.slow_disk_bugs import BUGS as SLOW_DISK_BUGS
 from tests.sim.bugs.cluster.spread_bugs import BUGS as SPREAD_BUGS
 from tests.sim.bugs.cluster.spread_bugs import OLD_TABLE_BUGS
 from tests.sim.bugs.group.bugs import BUGS as GROUP_BUGS
@@ -119,6 +120,8 @@ def all_hunts() -> Iterator[partial[Hunt]]:
     for bug in OLD_TABLE_BUGS:
         yield partial(hunt, bug, fault_of_old_tables)
     for bug, fault_of_scene in HANDOVER_BUGS:
+        yield partial(hunt, bug, fault_of_scene)
+    for bug, fault_of_scene in SLOW_DISK_BUGS:
         yield partial(hunt, bug, fault_of_scene)
     for bug in sorted(GROUP_BUGS, key=lambda bug: -bug.budget):
         yield partial(hunt, bug, group_fault)

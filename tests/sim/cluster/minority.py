@@ -8,11 +8,14 @@ from dataclasses import dataclass
 from random import Random
 
 from tests.sim.cluster.network import Network, Place
-from tests.sim.cluster.node import SimNode
+from tests.sim.cluster.node import SimNode, Stalls
 from tests.sim.cluster.scheduler import MS
 
 SLOW_SHARES = (0.05, 0.2, 0.5, 2.0)
-"""How long a slow sync or message takes, in election timeouts. Some slow nodes keep their groups, others lose them."""
+"""How long a slow sync or message takes, in election timeouts. Only the longest cause elections."""
+
+STALL_GAP_MS = 5_000
+"""A stalling disk works for so long between two stalls. That is often enough to get a group back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,13 +85,18 @@ def slow_disk(faulty: FaultyNode) -> None:
     faulty.node.slow_disk(max(2, faulty.draw_slow_us() // faulty.node.sync_us))
 
 
+def stalling_disk(faulty: FaultyNode) -> None:
+    length_ms = faulty.random.choice([1_000, 2 * faulty.node.settings.election_timeout_max_ms])
+    faulty.node.stall_disk(Stalls(length_ms, length_ms + STALL_GAP_MS))
+
+
 def full_disk(faulty: FaultyNode) -> None:
     faulty.node.fill_disk()
 
 
 STOPS: Sequence[LastingFault] = (killed, without_power, paused)
 CUTS: Sequence[LastingFault] = (isolated, receives_nothing, sends_nothing, cannot_be_called, cannot_call, cut_from_some)
-SLOW_OR_FULL: Sequence[LastingFault] = (slow_network, slow_disk, full_disk)
+SLOW_OR_FULL: Sequence[LastingFault] = (slow_network, slow_disk, stalling_disk, full_disk)
 
 
 def is_running(node: SimNode) -> bool:
@@ -102,7 +110,8 @@ def is_cut(node: SimNode) -> bool:
 
 def is_slow(node: SimNode) -> bool:
     """True for a node that runs, with a slow disk or network."""
-    is_delayed = node.disk_factor > 1 or node.busy_ms > node.settings.heartbeat_interval_ms
+    has_slow_disk = node.disk_factor > 1 or node.stalls is not None
+    is_delayed = has_slow_disk or node.busy_ms > node.settings.heartbeat_interval_ms
     return is_running(node) and (is_delayed or node.place in node.hardware.network.slow)
 
 

@@ -5,13 +5,14 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers import repair
 from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.errors import ClusterError, Fault
 from iotdb_cluster.logstore.settings import JournalSettings
+from iotdb_cluster.logstore.trial import TRIAL_FILE
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.process import CALLS_TIMEOUT_S, GRACE_S
 from iotdb_cluster.pending import pause
@@ -76,6 +77,16 @@ class NodeClock:
         return max(1, left_us - left_us * self.drift_ppm // 1_000_000 + 1)
 
 
+class Stalls(NamedTuple):
+    """A disk completes no sync in the first `length_ms` of each period."""
+
+    length_ms: int
+    period_ms: int
+
+    def left_us(self, now_us: int) -> int:
+        return max(0, self.length_ms * MS - now_us % (self.period_ms * MS))
+
+
 @dataclass(slots=True)
 class Hardware:
     """What all nodes of a world share."""
@@ -127,6 +138,12 @@ class Background:
 
     def _run_next(self) -> None:
         self._queue[0]()
+        if waited_us := self._owner.end_background_sync():
+            self._owner.in_us(waited_us, self._go_on)
+        else:
+            self._go_on()
+
+    def _go_on(self) -> None:
         self._queue.popleft()
         if self._queue:
             self._schedule_next()
@@ -204,6 +221,8 @@ class SimNode:
         self.clock = NodeClock(hardware.scheduler, knobs.drift_ppm[index], offset_us)
         self.sync_us = knobs.sync_us[index]
         self.disk_factor = 1
+        self.stalls: Stalls | None = None
+        self.has_had_slow_disk = False
         self.longest_job_ms = 50
         self.incarnation = 0
         self.clean_stops: set[int] = set()
@@ -356,10 +375,25 @@ class SimNode:
             self._turn_in(self.clock.delay_us(self.clock.now_ms() + min(due_ms, 1_000)))
 
     def syncing(self, path: str, size: int) -> None:
-        """A sync takes time: in the runtime's thread everything behind it comes later."""
+        """A sync takes time: in the runtime's thread everything behind it comes later.
+
+        Of the syncs in the background, only the trial takes time, because only that one is measured.
+        """
+        if not self._in_turn and path != TRIAL_FILE:
+            return
+        cost_us = self.sync_us * self.disk_factor
+        ahead_us = self.clock.ahead_us + self._pace.randint(cost_us // 2, cost_us + size // 100)
+        if self.stalls is not None:
+            ahead_us += self.stalls.left_us(self.hardware.scheduler.now_us + ahead_us)
         if self._in_turn:
-            cost_us = self.sync_us * self.disk_factor
-            self._set_ahead(self.clock.ahead_us + self._pace.randint(cost_us // 2, cost_us + size // 100))
+            self._set_ahead(ahead_us)
+        else:
+            self.clock.ahead_us = ahead_us
+
+    def end_background_sync(self) -> int:
+        """How long the work in the background has waited for the disk. The other threads have not."""
+        waited_us, self.clock.ahead_us = self.clock.ahead_us, 0
+        return waited_us
 
     def _set_ahead(self, us: int) -> None:
         self.clock.ahead_us = us
@@ -536,6 +570,11 @@ class SimNode:
 
     def slow_disk(self, factor: int) -> None:
         self.disk_factor = factor
+        self.has_had_slow_disk |= factor > 1
+
+    def stall_disk(self, stalls: Stalls | None) -> None:
+        self.stalls = stalls
+        self.has_had_slow_disk |= stalls is not None
 
     @property
     def busy_ms(self) -> int:

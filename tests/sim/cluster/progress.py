@@ -132,8 +132,8 @@ def check_commits(world: "World") -> None:
 def check_writes(world: "World") -> None:
     """Every healthy node on the ring takes writes for all devices.
 
-    A slow node that answers within the election timeout keeps its groups (docs/guarantees.md). They commit, but a write
-    may need longer than its deadline. So this is not checked while the minority is slow.
+    A node with a slow network keeps its groups (docs/guarantees.md). They commit, but a write may need longer than its
+    deadline. So this is not checked while the minority is slow. `check_latency` judges slow disks.
     """
     roster = world.newest_state().roster
     assert roster is not None, "the meta group has committed"

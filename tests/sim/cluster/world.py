@@ -29,6 +29,7 @@ from iotdb_cluster.wire.limits import Limits
 from tests.sim.cluster.calls import Caller
 from tests.sim.cluster.clients import TYPES, Client, Space, Surroundings
 from tests.sim.cluster.knobs import FIGHT_TIMEOUTS, Knobs, draw_knobs
+from tests.sim.cluster.latency import check_latency
 from tests.sim.cluster.minority import CUTS, SLOW_OR_FULL, STOPS, LastingFault, choose_minority, leave_faults
 from tests.sim.cluster.move_watch import orphans
 from tests.sim.cluster.nemesis import Battlefield, Nemesis, Victim, faults_for
@@ -447,6 +448,7 @@ class World:
     def _check_progress(self, random: Random) -> None:
         check_commits(self)
         check_writes(self)
+        check_latency(self)
 
     def calm_down(self) -> None:
         """Clients end what they are at while the faults go on; then all faults end."""
@@ -471,6 +473,7 @@ class World:
         for node in nodes:
             node.resume()
             node.slow_disk(1)
+            node.stall_disk(None)
             node.empty_disk()
             node.disk.forget_troubles()
             node.may_fail = 0

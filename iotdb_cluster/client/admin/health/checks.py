@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.client.admin.health import (
     cluster_checks,
+    disk_checks,
     group_checks,
     job_checks,
     move_checks,
@@ -62,6 +63,7 @@ CHECKS = (
     Check("purge_stuck", Severity.FAULT, group_checks.purge_stuck),
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
     Check("process_failing", Severity.WARNING, node_checks.process_failing),
+    Check("disk_slow", Severity.WARNING, disk_checks.slow),
     Check("disk_low", Severity.WARNING, node_checks.disk_low),
     Check("certificate_expiring", Severity.WARNING, node_checks.certificate_expiring),
     Check("query_results_lost", Severity.WARNING, query_checks.results_lost),

@@ -1,0 +1,51 @@
+"""Measures how long the turns of a node wait for the disk of its log."""
+
+from collections.abc import Callable
+from typing import NamedTuple, TypeVar
+
+from iotdb_cluster.clock import Clock
+
+T = TypeVar("T")
+
+
+class Syncs(NamedTuple):
+    """The waits for the disk in some span of time."""
+
+    mean_ms: int | None = None
+    """None if there was no sync."""
+    longest_ms: int = 0
+
+
+class SyncTimes:
+    """`running_ms` is for any thread, the others are called in a turn."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._began_at_ms: int | None = None
+        self._count = 0
+        self._total_ms = 0
+        self._longest_ms = 0
+
+    def measure(self, work: Callable[[], T], *, is_sync: bool = True) -> T:
+        """Run `work`. Other work than a sync often needs no disk, so it counts for the longest wait only."""
+        self._began_at_ms = began_at_ms = self._clock.now_ms()
+        result = work()
+        self._began_at_ms = None
+        took_ms = self._clock.now_ms() - began_at_ms
+        self._longest_ms = max(self._longest_ms, took_ms)
+        if is_sync:
+            self._count += 1
+            self._total_ms += took_ms
+        return result
+
+    @property
+    def running_ms(self) -> int:
+        """How long the present turn has been waiting for the disk; 0 if it is not."""
+        began_at_ms = self._began_at_ms
+        return 0 if began_at_ms is None else self._clock.now_ms() - began_at_ms
+
+    def take(self) -> Syncs:
+        """The waits since the last call."""
+        syncs = Syncs(self._total_ms // self._count if self._count else None, self._longest_ms)
+        self._count = self._total_ms = self._longest_ms = 0
+        return syncs
