@@ -19,6 +19,9 @@ STORED_NAMES = {
 }
 """How later releases print the names of format 1."""
 
+_LAG = 10
+"""This column of SHOW PIPES DETAILS depends on the time."""
+
 
 def content(call, number):
     """What the release of this format could store."""
@@ -41,6 +44,11 @@ def content(call, number):
     if number >= 4:
         found["queries"] = [row[:2] for row in _listed(call, current, "SHOW CONTINUOUS QUERIES")]
         found["rules"] = _listed(call, current, "SHOW ALL TTL")
+    if number >= 6:
+        found["pipes"] = {
+            "details": [row[:_LAG] + row[_LAG + 1 :] for row in _listed(call, current, "SHOW PIPES DETAILS")],
+            "losses": _listed(call, current, "SHOW PIPE LOSSES"),
+        }
     return json.loads(json.dumps(found))
 
 

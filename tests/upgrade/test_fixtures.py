@@ -64,4 +64,7 @@ def test_a_backup_is_restored_whole(number, tmp_path):
         Server(node.client_address).run("restore", tmp_path / "backup", "--with-ttl")
         host, port = node.client_address
         found = content_at(SimpleNamespace(host=host, client_port=port), number)
-    assert json.loads((tmp_path / "content.json").read_text()) == found
+    expected = json.loads((tmp_path / "content.json").read_text())
+    if number >= 6:
+        expected["pipes"] = {"details": [], "losses": []}  # A backup has none.
+    assert expected == found

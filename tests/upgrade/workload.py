@@ -3,6 +3,7 @@
 Each round writes new points, overwrites some of the round before it, and deletes some.
 """
 
+import subprocess
 import sys
 
 import numpy as np
@@ -197,6 +198,21 @@ def jobs_of_format_6(session, turn):
     session.execute("DROP JOB mqtt dropped")
 
 
+def pipes_of_format_6(session, turn, address):
+    """The cluster is both sides of a pipe, which leaves out a series, lists a loss, and has changes to send."""
+    first = 100 * turn
+    if turn == 1:
+        session.insert_row("root.copied.d", 5, ["v", "unfit"], [0.5, "only here"])
+    session.insert_rows([("root.piped.d", first + at, ["v", "unfit"], [at / 4, at]) for at in range(10)])
+    words = ["pipe", "own", "--node", address, "--database", "root.piped", "--to", address, "--as", "root.copied"]
+    command = [sys.executable, "-m", "iotdb_cluster.cli.main", *words, "--once", "--deletes", "--every", "31d"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "not all series were sent" in done.stderr, done.stderr
+    session.execute("DELETE FROM root.piped.d.v WHERE time <= 5")
+    session.execute(f"DELETE FROM root.piped.d.v WHERE time = {first + 3}")
+    session.insert_row("root.piped.d", first + 50, ["v"], [-1.5])
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -216,3 +232,4 @@ if __name__ == "__main__":
             if number >= 6:
                 queries_of_format_6(session, turn)
                 jobs_of_format_6(session, turn)
+                pipes_of_format_6(session, turn, address)
