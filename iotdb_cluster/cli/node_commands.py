@@ -12,6 +12,7 @@ import typer
 
 from iotdb_cluster.cli.local.background_node import BackgroundNode
 from iotdb_cluster.cli.local.foreground import run_local
+from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.new_configuration import write_configurations
 from iotdb_cluster.cli.local.running_clusters import check_ports
 from iotdb_cluster.cli.local.single_node import CONFIGURED, conf_to_start, single_conf
@@ -47,7 +48,10 @@ def init(
         str | None,
         typer.Option(metavar="TEXT", show_default="random, or root without hosts", help="First password of root."),
     ] = None,
-    systemd: Annotated[bool, typer.Option("--systemd", help="Also write a systemd unit.")] = False,
+    systemd: Annotated[bool, typer.Option("--systemd", help="Also write the systemd units.")] = False,
+    installs: Annotated[
+        bool, typer.Option("--install", help="Like --systemd, and install the first host's node on this machine.")
+    ] = False,
     tls: TlsOption = False,
     join: Annotated[bool, typer.Option("--join", help="The hosts join the cluster of this machine's node.")] = False,
     conf: Annotated[
@@ -74,7 +78,7 @@ def init(
     \b
     Examples:
       iotdb-cluster init
-      iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --tls --systemd
+      iotdb-cluster init 10.0.0.1 10.0.0.2 10.0.0.3 --tls --install
       iotdb-cluster init 10.0.0.1@north 10.0.0.2@south 10.0.0.3@gate
       iotdb-cluster init 10.0.0.4 --join --authority authority
     """
@@ -85,6 +89,8 @@ def init(
 
         if password is not None:
             raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
+        if installs:
+            raise CommandRefused("--install is for a new cluster: pass --systemd, and run 'install' on the new machine")
         existing = conf or _existing_conf()
         lines = write_joining_configurations(
             existing, directory, hosts or [], systemd=systemd, authority_directory=authority
@@ -92,13 +98,44 @@ def init(
     elif conf is not None:
         raise CommandRefused("-c names the existing node for --join; to choose where init writes, pass --dir")
     else:
-        lines = write_configurations(directory, hosts or [], password, systemd=systemd, authority_directory=authority)
+        lines = write_configurations(
+            directory,
+            hosts or [],
+            password,
+            systemd=systemd or installs,
+            authority_directory=authority,
+            installation=Installation() if installs else None,
+        )
         if hosts and _has_started(single_conf()):
             lines.append(
                 f"note: this is a new, empty cluster. To keep the data and the passwords of {single_conf().parent}, "
                 "delete these files, and pass --join"
             )
     say("\n".join(lines))
+
+
+def install(
+    directory: Annotated[
+        Path | None, typer.Argument(metavar="DIR", help="This machine's directory, as 'init' has written it.")
+    ] = None,
+) -> None:
+    """Install a node as a systemd service of this machine.
+
+    Copies the configuration and the certificates to /etc/iotdb-cluster. Without the Debian package, it also adds the
+    user iotdb and the units; without DIR, it adds only those. It starts nothing, and replaces no configuration or unit.
+
+    \b
+    Example:
+      iotdb-cluster install 10.0.0.2
+    """
+    if directory is None:
+        say("\n".join(Installation().add_units()) or "the Debian package has installed the user and the units")
+    else:
+        say(
+            "\n".join(
+                [*Installation().add_node(directory), f"next: for a node of a new cluster, run '{START_COMMAND}'"]
+            )
+        )
 
 
 def _existing_conf() -> Path:
@@ -177,6 +214,26 @@ def stop(conf: AnyConfOption = None, single: SingleOption = False) -> None:
     _check_one_of(conf, single)
     usual = [single_conf()] if single else [CONFIGURED, single_conf()]
     say(stop_node([conf] if conf else [each for each in usual if files_in(each)]))
+
+
+def restart(
+    conf: Annotated[
+        Path | None,
+        typer.Option("-c", "--conf", metavar="CONF_DIR", show_default="this machine's", help="The node to restart."),
+    ] = None,
+    timeout_s: TimeoutOption = 600.0,
+) -> None:
+    """Restart a node once the other nodes are healthy.
+
+    Returns 0 when the node is back and the cluster has no fault. Commands on several machines take turns. The node of
+    /etc/iotdb-cluster is restarted by systemd, and any other one runs in the background afterwards.
+    """
+    from iotdb_cluster.cli.local.safe_restart import restart_node  # The checks of a cluster are slow to import.
+
+    conf = conf or next((each for each in (*CONF_DIRECTORIES, single_conf()) if files_in(each)), None)
+    if conf is None:
+        raise CommandRefused("this machine has no node: run this in the directory that holds conf/, or pass -c")
+    restart_node(conf, timeout_s, say)
 
 
 def add(

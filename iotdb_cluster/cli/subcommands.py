@@ -36,10 +36,12 @@ SUBCOMMANDS = {
         Kind.LOCAL, "node_commands:examples", "Write sample data, Grafana dashboards and alert rules."
     ),
     "init": Subcommand(Kind.LOCAL, "node_commands:init", "Write the configuration for one machine or several."),
+    "install": Subcommand(Kind.LOCAL, "node_commands:install", "Install a node as a systemd service of this machine."),
     "cert": Subcommand(Kind.LOCAL, "node_commands:cert", "Issue or renew certificates for nodes and clients."),
     "secret": Subcommand(Kind.LOCAL, "node_commands:secret", "Print a new value for cluster_secret."),
     "start": Subcommand(Kind.LOCAL, "node_commands:start", "Start a node. The first start bootstraps the cluster."),
     "stop": Subcommand(Kind.LOCAL, "node_commands:stop", "Stop a node on this machine, and wait until it exits."),
+    "restart": Subcommand(Kind.LOCAL, "node_commands:restart", "Restart a node once the other nodes are healthy."),
     "local": Subcommand(Kind.LOCAL, "node_commands:local", "Run several nodes on this machine, for trying things out."),
     "sql": Subcommand(Kind.CLIENT, "shell.command:sql", "Run SQL from a prompt, from -e, or from standard input."),
     "import": Subcommand(

@@ -15,6 +15,7 @@ from typing import Any
 from iotdb_cluster.errors import Fault, StartRefused
 from iotdb_cluster.node.config_formats import settings_in
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
+from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
 
 YAML_NAME = "iotdb-cluster.yaml"
@@ -150,6 +151,15 @@ def _find(place: Path) -> Path:
             "write a configuration with 'iotdb-cluster init'"
         )
     return files[0]
+
+
+def client_addresses(settings: Settings) -> list[str]:
+    """The client ports for the programs beside a node: its own, and then those of the other nodes."""
+    own = address_text((settings.local_ip, settings.local_client_port))
+    # The other machines usually have the same client port.
+    seeds = [address_text((seed.ip, settings.local_client_port)) for seed in settings.seeds]
+    others = [node.strip() for node in settings.http_nodes.split(",")] if settings.http_nodes else seeds
+    return list(dict.fromkeys([own, *others]))
 
 
 def sql_port_notice(settings: Settings, *, is_served: bool) -> str:

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import structlog
 
+from iotdb_cluster.node.config import client_addresses
 from iotdb_cluster.node.supervisor import Launch, Supervisor
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.child_environment import TLS_VARIABLES
@@ -43,12 +44,8 @@ class GatewaySupervisor(Supervisor):
 
 def command(settings: Settings, *, has_pg_port: bool = False) -> list[str]:
     """The command line of the gateway."""
-    own = address_text((settings.local_ip, settings.local_client_port))
-    # The other machines usually have the same client port.
-    seeds = [address_text((seed.ip, settings.local_client_port)) for seed in settings.seeds]
-    others = [node.strip() for node in settings.http_nodes.split(",")] if settings.http_nodes else seeds
     arguments = ["--until-input-ends", "--host", settings.http_bind_address, "--port", str(settings.http_port)]
-    for node in dict.fromkeys([own, *others]):
+    for node in client_addresses(settings):
         arguments += ["--node", node]
     if has_pg_port:
         arguments += ["--pg-address", address_text((settings.pg_host, settings.pg_port))]

@@ -3,15 +3,11 @@
 import fcntl
 import os
 import re
-import shutil
 import stat
-import subprocess
-import sys
 
 import pytest
 from typer.testing import CliRunner
 
-from iotdb_cluster.cli.local.new_configuration import systemd_unit
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import ClusterError
@@ -107,33 +103,6 @@ def test_init_overwrites_nothing(tmp_path):
     with pytest.raises(ClusterError, match="b/conf/iotdb-cluster.yaml exists already"):
         run("init", "a", "b")
     assert (before, False) == (load(tmp_path / "b" / "conf"), (tmp_path / "a").exists())
-
-
-def test_the_systemd_unit_runs_this_python_on_its_state_directory(tmp_path):
-    run("init", "--systemd")
-    unit = (tmp_path / "iotdb-cluster.service").read_text()
-    assert f"ExecStart={sys.executable} -m iotdb_cluster -s -c /etc/iotdb-cluster\n" in unit
-    assert "StateDirectory=iotdb-cluster\n" in unit
-    assert "/var/lib/iotdb-cluster" == load(tmp_path / "conf").settings.data_dir
-
-
-@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
-def test_systemd_accepts_the_unit(tmp_path):
-    path = tmp_path / "iotdb-cluster.service"
-    path.write_text(systemd_unit().replace("User=iotdb\n", ""))
-    done = subprocess.run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=False, timeout=60)
-    # It also speaks of units of the machine itself.
-    assert [] == [line for line in done.stderr.splitlines() if "iotdb-cluster" in line]
-
-
-@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
-def test_the_unit_is_hardened(tmp_path):
-    path = tmp_path / "iotdb-cluster.service"
-    path.write_text(systemd_unit())
-    # The threshold is an exposure of 2.0 on systemd's scale up to 10.
-    command = ["systemd-analyze", "security", "--offline=true", "--threshold=20", path]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert 0 == done.returncode, done.stdout + done.stderr
 
 
 def test_examples_keeps_files_that_were_edited(tmp_path):

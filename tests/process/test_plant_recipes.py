@@ -27,11 +27,11 @@ def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machine
     *nodes, server = machines
     first = nodes[0]
 
-    printed = first.follow("deploy.md", "On one machine: write the configurations")
+    printed = first.follow("deploy.md", "On the first machine")
     (first.words["PRINTED_PASSWORD"],) = re.findall(r"the password of root is (\w+)", printed)
-    for node in nodes:
+    for node in nodes[1:]:
         node.receive(first.home / node.address, to="iotdb")
-        node.follow("deploy.md", "On each machine: start the node", directory="iotdb")
+        node.follow("deploy.md", "On each other machine")
     first.follow("deploy.md", "On any machine: check")
 
     server.follow("mqtt.md", "The broker")

@@ -3,9 +3,11 @@
 A machine is a directory with a loopback address. Absolute paths and addresses in a recipe are replaced by those of the
 machine, so a recipe changes nothing outside of it. Programs, certificates and connections are real. These are not:
 
-- Packages are installed already, and there is only one user. So `apt-get`, `useradd` and `chown` do nothing.
+- Packages are installed already, and there is only one user. So `apt-get` and `chown` do nothing.
 - `systemctl` runs the `ExecStart` of a unit with its `EnvironmentFile`, but without its sandbox. A timer never fires.
 - A unit with `DynamicUser` does not find the node's configuration, because that user may not read it.
+
+`tests/package` follows the same recipes in containers with a real systemd.
 """
 
 import os
@@ -17,6 +19,7 @@ import time
 from collections import defaultdict
 from pathlib import Path
 
+from iotdb_cluster.cli.local.installation import ROOT_VARIABLE
 from tests.mqtt.mosquitto import PROGRAM as MOSQUITTO
 from tests.project.pages import PROJECT, Example, blocks_in, missing_line
 
@@ -25,7 +28,6 @@ PATIENCE_S = 90
 
 STAND_INS = """
 apt-get() { :; }
-useradd() { :; }
 chown() { :; }
 systemctl() { echo "$@" >> "$HOME/systemctl.calls"; }
 """
@@ -85,14 +87,13 @@ class Machine:
         return text.replace("_interval: 15s", "_interval: 1s")
 
     def _with_own_paths(self, text: str) -> str:
-        python_or_path = rf"{re.escape(sys.executable)}|(?<![\w./])(/(?:etc|mnt|opt|run|srv|usr|var)/)"
+        kept = "|".join(re.escape(str(path)) for path in (sys.executable, self.root))
+        python_or_path = rf"{kept}|(?<![\w./])(/(?:etc|mnt|opt|run|srv|usr|var)/)"
         return re.sub(python_or_path, lambda match: f"{self.root}{match[1]}" if match[1] else match[0], text)
 
     def receive(self, *sources: Path, to: str = ".") -> None:
-        """Copy files into the home directory, as `scp -rp` does. The paths in them now mean this machine."""
+        """Copy files into the home directory, as `scp -rp` does."""
         subprocess.run(["cp", "-rp", *sources, self.home / to], check=True)
-        for file in [*(self.home / to).glob("*.service"), *(self.home / to).glob("conf/*.yaml")]:
-            file.write_text(self._with_own_paths(file.read_text()))
 
     def follow(self, page: str, heading: str, *, directory: str = ".") -> str:
         """Save the files of a section, run its commands, and check their output. Returns that output."""
@@ -143,7 +144,7 @@ class Machine:
         assert MOSQUITTO is not None, "install the package mosquitto"
         inherited = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}:{Path(MOSQUITTO).parent}"
-        return inherited | {"PATH": path, "HOME": str(home), "XDG_STATE_HOME": str(home)}
+        return inherited | {"PATH": path, "HOME": str(home), "XDG_STATE_HOME": str(home), ROOT_VARIABLE: str(self.root)}
 
     def _carry_out_systemctl(self) -> None:
         calls = self.home / "systemctl.calls"
@@ -161,9 +162,11 @@ class Machine:
         calls.unlink(missing_ok=True)
 
     def _unit(self, name: str) -> dict[str, list[str]]:
+        stem, _, kind = name.rpartition(".")
+        template, at, instance = stem.partition("@")
         unit = defaultdict(list)
-        for key, value in _assignments(self.root / "etc/systemd/system" / name):
-            unit[key].append(value)
+        for key, value in _assignments(self.root / "etc/systemd/system" / f"{template}{at}.{kind}"):
+            unit[key].append(self._with_own_paths(value.replace("%i", instance).replace("%N", stem)))
         return unit
 
     def _start(self, name: str) -> None:
@@ -171,13 +174,18 @@ class Machine:
         unit = self._unit(f"{name}.service")
         for each in unit["StateDirectory"]:
             (self.root / "var/lib" / each).mkdir()
+        for file in self.root.glob("etc/iotdb-cluster/*.yaml"):
+            file.write_text(self._with_own_paths(file.read_text()))
+        for command in unit["ExecStartPre"]:
+            subprocess.run(shlex.split(command.removeprefix("+")), check=True)
         environment = self._environment(self.root if unit["DynamicUser"] else self.home)
+        environment |= dict(word.split("=", 1) for line in unit["Environment"] for word in shlex.split(line))
         for file in unit["EnvironmentFile"]:
-            environment |= dict(_assignments(Path(file)))
+            environment |= {name: value.strip('"') for name, value in _assignments(Path(file.removeprefix("-")))}
         for command in unit["ExecStart"]:
             with (self.root / f"{name}.log").open("ab") as log:
                 self._services[name] = process = subprocess.Popen(
-                    shlex.split(command),
+                    _words_of(command, environment),
                     cwd=self.root,
                     env=environment,
                     stdin=subprocess.DEVNULL,
@@ -196,6 +204,15 @@ class Machine:
             sys.stdout.write(f"--- {name} on {self.address}\n{self.journal(name)[-3000:]}\n")
             process.terminate()
             process.wait()
+
+
+def _words_of(command: str, environment: dict[str, str]) -> list[str]:
+    """A word that is a variable becomes the words of its value, and `$$` becomes `$`."""
+    words = []
+    for word in shlex.split(command):
+        is_variable = re.fullmatch(r"\$\w+", word)
+        words += shlex.split(environment.get(word[1:], "")) if is_variable else [word.replace("$$", "$")]
+    return words
 
 
 def _assignments(file: Path) -> list[tuple[str, str]]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from iotdb_cluster.cli.local.installation import can_listen_on
 from iotdb_cluster.cli.local.new_configuration import (
     PLAIN_TEXT_WARNING,
     REQUIRE_TLS,
@@ -17,6 +18,7 @@ from iotdb_cluster.cli.local.new_configuration import (
     split_zones,
     write_directory,
 )
+from iotdb_cluster.cli.local.systemd_units import SERVICE_CONF
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
@@ -246,9 +248,9 @@ class _Growth:
         steps = []
         if needs_restart:
             conf = self.existing.file.parent
-            steps.append(
-                f"restart the existing node: 'iotdb-cluster stop -c {conf} && iotdb-cluster start -d -c {conf}'"
-            )
+            by_hand = f"iotdb-cluster stop -c {conf} && iotdb-cluster start -d -c {conf}"
+            restart = "systemctl restart iotdb-cluster" if conf == SERVICE_CONF else by_hand
+            steps.append(f"restart the existing node: '{restart}'")
         for host in self.hosts:
             address = (host, self._settings.local_meta_port)
             old = next((node for node in self.members if node.meta_address == address), None)
@@ -258,7 +260,7 @@ class _Growth:
                 if self._leaves_loopback
                 else f"copy {directory / host} to its machine, and there"
             )
-            as_service = " as in 'With systemd' of docs/deploy.md" if systemd else ""
+            as_service = " as in 'Adding or replacing a machine' of docs/deploy.md" if systemd else ""
             steps.append(f"{where} run 'iotdb-cluster {command}'{as_service}")
         if self._leaves_loopback:
             steps.append(f"there, run 'iotdb-cluster remove {self._own_address}'")
@@ -300,13 +302,10 @@ def _accepts_default_password(settings: Settings) -> bool:
 
 def _is_own_address(host: str) -> bool:
     """True if a node can listen there. A name that this machine takes for loopback does not count."""
-    try:
-        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
-        with socket.socket(family, kind) as probe:
-            probe.bind(address)
-    except OSError:
+    if not can_listen_on(host):
         return False
-    return host == address[0] or not is_loopback(str(address[0]))
+    address = str(socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0][4][0])
+    return host == address or not is_loopback(address)
 
 
 def _authority(directory: Path, settings: Settings) -> "Authority":

@@ -2,13 +2,13 @@
 
 import ipaddress
 import secrets
-import shlex
-import sys
+import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from string import Template
 from typing import TYPE_CHECKING, Any
 
+from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
+from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
@@ -22,10 +22,6 @@ from iotdb_cluster.types.zones import zone_fault, zone_of
 if TYPE_CHECKING:
     from iotdb_cluster.cli.local.authority import Authority
 
-UNIT_NAME = "iotdb-cluster.service"
-SYSTEMD_DATA_DIR = "/var/lib/iotdb-cluster"
-"""The `StateDirectory` of the unit."""
-
 REQUIRE_TLS = {"client_tls": "require", "peer_tls": "require"}
 PLAIN_TEXT_WARNING = "warning: passwords and data will cross the network in plain text; --tls encrypts them"
 
@@ -37,10 +33,12 @@ def write_configurations(
     *,
     systemd: bool,
     authority_directory: Path | None = None,
+    installation: Installation | None = None,
 ) -> list[str]:
     """Write `conf/` into `directory`, or into a subdirectory for each of several hosts. Returns what to tell the user.
 
-    Without hosts, the node listens on loopback. Raises `CommandRefused` or `StartRefused` before anything is written.
+    Without hosts, the node listens on loopback. With an `installation`, the first node goes there instead.
+    Raises `CommandRefused` or `StartRefused` before anything is written.
     """
     hosts, zones = split_zones(hosts)
     shared = _shared_settings(hosts, password, systemd=systemd)
@@ -52,6 +50,9 @@ def write_configurations(
     on_loopback = [values.get("local_ip") for values in nodes.values() if Settings(**values).is_loopback_only]
     if 0 < len(on_loopback) < len(nodes):
         raise CommandRefused(f"{on_loopback[0]}: the other machines cannot reach this address; pass the real one")
+    own = {} if installation is None else nodes.pop(next(iter(nodes)))
+    if installation is not None:
+        installation.check(Settings(**own))
     check_unused(nodes)
     from iotdb_cluster.cli.local.authority import Authority  # slow to import, and rarely needed
 
@@ -59,6 +60,10 @@ def write_configurations(
     lines = [authority.advice] if authority else []
     for home, values in nodes.items():
         lines += write_directory(home, values, authority, systemd=systemd)
+    if installation is not None:
+        with tempfile.TemporaryDirectory() as staging:
+            write_directory(Path(staging), own, authority, systemd=False)
+            lines += installation.add_node(Path(staging))
     if hosts and password is None:
         lines.append(f"the password of root is {shared['password']}")
     if hosts and not authority:
@@ -69,9 +74,13 @@ def write_configurations(
         port = Settings().local_meta_port
         seeds = {address_text((host, port)): zone_of(zones[host], host) for host in hosts}
         lines += ZonePlan.of_seeds(seeds, shared["replica_num"]).forecast() if seeds else []
-    step = f"follow the steps at the top of {UNIT_NAME}" if systemd else "run 'iotdb-cluster start -d'"
-    where = "copy each directory to its machine, and there" if len(hosts) > 1 else f"in {directory.resolve()},"
-    return [*lines, f"next: {where} {step}"]
+    step = f"run 'iotdb-cluster install .' and '{START_COMMAND}'" if systemd else "run 'iotdb-cluster start -d'"
+    if installation is not None:
+        lines.append(f"next: run '{START_COMMAND}'")
+    if nodes:
+        where = "copy each directory to its machine, and there" if len(hosts) > 1 else f"in {directory.resolve()},"
+        lines.append(f"next: {where} {step}")
+    return lines
 
 
 def split_zones(arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
@@ -102,14 +111,8 @@ def write_directory(
     if authority:
         lines.append(authority.issue(home / "conf" / "tls", hosts=[Settings(**values).local_ip]))
     if systemd:
-        lines.append(write_file(home / UNIT_NAME, systemd_unit().encode(), 0o644))
+        lines.append(write_units(home))
     return lines
-
-
-def systemd_unit() -> str:
-    """The unit for the Python that runs this command."""
-    template = Template(Path(__file__).with_name(UNIT_NAME).read_text(encoding="utf-8"))
-    return template.substitute(python=shlex.quote(sys.executable))
 
 
 def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: bool) -> dict[str, Any]:
@@ -128,7 +131,7 @@ def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: boo
 
 
 def directory_settings(*, systemd: bool) -> dict[str, Any]:
-    return {"data_dir": SYSTEMD_DATA_DIR} if systemd else {"data_dir": "data", "log_file": "log/node.log"}
+    return {"data_dir": SERVICE_DATA_DIR} if systemd else {"data_dir": "data", "log_file": "log/node.log"}
 
 
 def address_settings(host: str, zone: str) -> dict[str, Any]:

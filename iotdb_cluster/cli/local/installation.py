@@ -1,0 +1,130 @@
+"""Makes a node a service of this machine: `iotdb-cluster install` and `init --install`."""
+
+import os
+import pwd
+import socket
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+
+from iotdb_cluster.cli.local.systemd_units import (
+    SERVICE_CONF,
+    SERVICE_USER,
+    UNITS,
+    runs_from_package,
+    unit_text,
+)
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.new_files import make_directories, sync_directory, write_file
+from iotdb_cluster.node.config import files_in, load
+from iotdb_cluster.settings import Settings
+
+ROOT_VARIABLE = "IOTDB_INSTALL_ROOT"
+"""Names a directory that stands for `/`. The command then only writes files, and they belong to its own user."""
+
+UNIT_DIRECTORY = Path("/etc/systemd/system")
+START_COMMAND = "systemctl enable --now iotdb-cluster"
+
+
+class Installation:
+    """The user, the units and the configuration of this machine. It replaces no configuration, and starts nothing."""
+
+    def __init__(self) -> None:
+        self._root = Path(os.environ.get(ROOT_VARIABLE) or "/")
+        self._is_real = self._root == Path("/")
+        self._conf = self._placed(SERVICE_CONF)
+        if self._is_real and os.geteuid() != 0:
+            raise CommandRefused(f"only root can install a service in {SERVICE_CONF}: run this command with sudo")
+
+    def check(self, settings: Settings) -> None:
+        """Raise `CommandRefused` unless this machine can get a node with these settings."""
+        if existing := files_in(self._conf):
+            raise CommandRefused(f"{existing[0]} exists already, so this machine has a node: edit that file instead")
+        if not Path(settings.data_dir).is_absolute():
+            raise CommandRefused(
+                f"data_dir = {settings.data_dir}: a service needs an absolute path; 'init --systemd' writes one"
+            )
+        if not can_listen_on(settings.bind_address):
+            raise CommandRefused(
+                f"{settings.bind_address} is no address of this machine: install the node on its own machine, or "
+                "give this one the address first"
+            )
+
+    def add_node(self, home: Path) -> list[str]:
+        """Install the node whose `conf/` is in `home`. Returns what to tell the user."""
+        source = home / "conf"
+        if not files_in(source):
+            raise CommandRefused(f"{source} has no configuration: pass a directory that 'init --systemd' has written")
+        configuration = load(source, to_start=False)
+        self.check(Settings(**configuration.chosen))
+        lines = self.add_units()
+        for file in sorted(source.rglob("*")):
+            if file.is_file() and file != configuration.file:
+                self._copy(file, self._conf / file.relative_to(source))
+        # This file comes last, so an interrupted installation can be repeated.
+        self._copy(configuration.file, self._conf / configuration.file.name)
+        return [*lines, f"installed the node {configuration.settings.local_ip} in {self._conf}"]
+
+    def add_units(self) -> list[str]:
+        """Add the user and the units, unless the Debian package has brought them. Returns what to tell the user."""
+        lines = self._add_user() if self._is_real else []
+        _make_public_directory(self._conf)
+        if runs_from_package():
+            return lines
+        for name in UNITS:
+            file = self._placed(UNIT_DIRECTORY) / name
+            lines.append(f"kept {file}" if file.exists() else write_file(file, unit_text(name).encode(), 0o644))
+        if self._is_real and has_systemd():
+            run_tool(["systemctl", "daemon-reload"])
+        return lines
+
+    def _add_user(self) -> list[str]:
+        try:
+            pwd.getpwnam(SERVICE_USER)
+        except KeyError:
+            run_tool(["useradd", "--system", "--user-group", "--shell", "/usr/sbin/nologin", SERVICE_USER])
+            return [f"created the user {SERVICE_USER}"]
+        return []
+
+    def _copy(self, source: Path, target: Path) -> None:
+        """Every user may read the authority's certificate. All other files may hold secrets."""
+        _make_public_directory(target.parent)
+        is_public = target.name == Path(Settings().tls_ca).name
+        write_file(target, source.read_bytes(), 0o600)
+        if self._is_real and not is_public:
+            user = pwd.getpwnam(SERVICE_USER)
+            os.chown(target, user.pw_uid, user.pw_gid)
+        target.chmod(0o644 if is_public else 0o600)
+        sync_directory(target.parent)
+
+    def _placed(self, path: Path) -> Path:
+        return self._root / path.relative_to("/")
+
+
+def _make_public_directory(directory: Path) -> None:
+    """With a strict umask of root, the services could not enter a new directory."""
+    if not directory.exists():
+        make_directories(directory)
+        directory.chmod(0o755)
+
+
+def can_listen_on(host: str) -> bool:
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.bind(address)
+    except OSError:
+        return False
+    return True
+
+
+def has_systemd() -> bool:
+    """True if systemd has booted this machine."""
+    return Path("/run/systemd/system").is_dir()
+
+
+def run_tool(command: Sequence[str]) -> None:
+    """Run a program of the system; raises `CommandRefused` with its message."""
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise CommandRefused(f"'{' '.join(command)}' has failed: {' '.join(done.stderr.split())}")
