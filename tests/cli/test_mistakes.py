@@ -73,8 +73,8 @@ def test_a_port_where_nobody_listens(
 
     monkeypatch.setattr(Session, "open", noting)
     said = complaint(*command, "--node", nobody)
-    # Other calls go on trying for 20 to 60 seconds.
-    assert [3_000] == logins
+    # That is one attempt, and a longer one in case the link is slow. Other calls go on trying for 20 to 60 seconds.
+    assert [3_000 + 4_000] == logins
     assert f"{nobody} cannot be reached: Connection refused; is a node running there?" in said
     assert "local_client_port (55560 by default)" in said
 

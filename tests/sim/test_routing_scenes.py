@@ -18,7 +18,7 @@ from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.services.current.writes import CurrentWriteService
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
+from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs_v3
 from iotdb_cluster.wire.codec import Codec
@@ -71,14 +71,15 @@ def first_writes(node):
 
 def new_scene(nodes, cluster_format, **knobs):
     scene = MovingScene(nodes, **knobs)
-    if cluster_format < FORMAT_5:
+    if cluster_format < NEWEST_FORMAT:
         for node in scene.nodes:
             node.old_starts, node.old_format = 1, cluster_format
     return scene
 
 
 @pytest.mark.parametrize(
-    ("nodes", "replicas", "cluster_format"), [(1, 1, FORMAT_5), (3, 3, FORMAT_5), (4, 3, FORMAT_5), (4, 3, FORMAT_4)]
+    ("nodes", "replicas", "cluster_format"),
+    [(1, 1, NEWEST_FORMAT), (3, 3, NEWEST_FORMAT), (4, 3, NEWEST_FORMAT), (4, 3, FORMAT_4)],
 )
 def test_the_first_writes_of_a_new_cluster_wait_for_its_replicas(nodes, replicas, cluster_format):
     scene, errors, count = new_scene(nodes, cluster_format, replica_num=replicas, write_deadline_ms=10_000), {}, 0
@@ -109,9 +110,9 @@ def reworded_errors():
         yield
 
 
-@pytest.fixture(params=[FORMAT_4, FORMAT_5], ids=["old wording", "typed and reworded"])
+@pytest.fixture(params=[FORMAT_4, NEWEST_FORMAT], ids=["old wording", "typed and reworded"])
 def scene(request):
-    """Four nodes with a point in each database. With format 5, the words of errors mean nothing."""
+    """Four nodes with a point in each database. From format 5 on, the words of errors mean nothing."""
     scene = new_scene(4, request.param, databases=8).boot()
     scene.write_everywhere()
     assert {request.param} == {node.node.cluster.state.format for node in scene.nodes}
