@@ -7,7 +7,7 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.errors import ChangeRunning, OutcomeUnknown, RequestError, Unsupported
+from iotdb_cluster.errors import ChangeRunning, NoLeader, OutcomeUnknown, RequestError, Unsupported
 from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.metagroup.bootstrap import nodes_named_by
 from iotdb_cluster.metagroup.continuous_query_steps import ContinuousQueryStep
@@ -151,7 +151,17 @@ class MetaGroupMember(RaftMember):
         return checked_change(payload, self.state.roster, self.state.moves, frozenset(live | {self.raft.me}))
 
     async def catch_up(self, deadline: Deadline) -> None:
-        await self.wait_applied(await self.read_index(deadline), deadline)
+        """Wait until this member has applied all that was acknowledged before.
+
+        An entry is applied only after it is synced. A client gives a query all its time at one node, so a node whose
+        disk has hung for long refuses at once, and the client asks another one.
+        """
+        index = await self.read_index(deadline)
+        hung_ms = self.context.runtime.sync_times.running_ms
+        is_lagging = self.applied.index < index and not self._leads_alone
+        if is_lagging and hung_ms >= self.context.settings.member_call_ms:
+            raise NoLeader(f"this node has been waiting for its disk for {hung_ms // 1_000} s; ask another node")
+        await self.wait_applied(index, deadline)
 
     def after_turn(self, now_ms: int) -> None:
         """Compact a long log. It first saves a snapshot of the whole state, which is small."""

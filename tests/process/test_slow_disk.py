@@ -30,7 +30,7 @@ os.fsync, os.fdatasync, os.pwritev = map(slowed, (os.fsync, os.fdatasync, os.pwr
 """
 
 
-def test_a_slow_node_hands_over_is_named_everywhere_and_serves_reads_while_its_disk_hangs(
+def test_a_slow_node_hands_over_is_named_everywhere_and_holds_up_no_client_while_its_disk_hangs(
     cluster_of, writers, run_command, tmp_path, monkeypatch
 ):
     site = tmp_path / "site"
@@ -65,10 +65,12 @@ def test_a_slow_node_hands_over_is_named_everywhere_and_serves_reads_while_its_d
     wait_for(lambda: "has been waiting for its disk" in message(), "status names the hanging disk")
     wait_for(all_written(rows, 20), "rows")
 
-    def sql(node, text):
-        done = run_command("sql", "-e", text, "--node", address_text((node.ip, node.client_port)))
-        assert 0 == done.returncode, done.stderr
-        return done.stdout
+    def sql(text, *nodes):
+        options = [word for node in nodes for word in ("--node", address_text((node.ip, node.client_port)))]
+        return run_command("sql", "-e", text, *options)
 
-    sql(healthy, "INSERT INTO root.plant.late(time, v) VALUES (1, 4711)")
-    assert "4711" in sql(slow, "SELECT v FROM root.plant.*")
+    # The hung node cannot learn of the new database.
+    assert 0 == sql("INSERT INTO root.new.late(time, v) VALUES (1, 4711)", healthy).returncode
+    query = "SELECT v FROM root.new.*"
+    wait_for(lambda: "has been waiting for its disk" in sql(query, slow).stderr, "the node says why it cannot answer")
+    assert "4711" in sql(query, slow, healthy).stdout
