@@ -1,7 +1,8 @@
 """Parses InfluxDB's line protocol.
 
 A line is `measurement,tag=value field=1.5,other=2i 1600000000000000000`. This module finds the three parts of each
-line, and `values` parses the fields of all lines together. Only unusual lines need regular expressions.
+line, and `values` parses the fields of all lines together. Only unusual lines need regular expressions. If all lines of
+a batch are regular, `regular_lines` finds their parts instead, which is faster and gives the same batch.
 """
 
 import re
@@ -10,9 +11,11 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
-from iotdb_cluster.line_protocol.values import HIDDEN, INT64, LineRefused, shown, values_of
+from iotdb_cluster.line_protocol.regular_lines import regular_lines
+from iotdb_cluster.line_protocol.values import HIDDEN, INT64, LineRefused, offsets_in, shown, values_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.precision import Precision, wrong_unit
 
@@ -25,6 +28,8 @@ PRECISIONS = {
 BATCH_CHARACTERS = 2 * 1024 * 1024
 """Parsing takes many times the memory of the lines. So a large body becomes several batches."""
 _TIME_MAX_DIGITS = 30
+_GUESSED_UNITS_NS = (10**9, 10**6, 10**3)
+_GUESSED_MAX_NS = 5 * 10**18
 
 # A backslash escapes a comma, a space and an equals sign. Before any other character it is a plain backslash.
 # `++` is possessive: backtracking in a line of megabytes would need gigabytes of memory.
@@ -85,10 +90,46 @@ def parse(body: bytes, precision: str, now_ns: int, cluster: Precision = Precisi
 
     `precision` is the unit of their times, one of `PRECISIONS`. The result has times in the unit of the `cluster`.
     """
+    at, number = 0, 1
+    while at < len(body):
+        end = body.find(b"\n", at + BATCH_CHARACTERS) + 1 or len(body)
+        batch = _regular_batch(body[at:end], number, precision, cluster)
+        if batch is None:
+            yield from _parse_any(body[at:], number, precision, now_ns, cluster)
+            return
+        yield batch
+        at, number = end, number + batch.line_count
+
+
+def _regular_batch(text: bytes, number: int, precision: str, cluster: Precision) -> Batch | None:
+    """Parse lines, of which the first has this number. None unless all are regular, with valid heads and times."""
+    lines = regular_lines(text if text.endswith(b"\n") else text + b"\n")
+    if lines is None or not _are_heads(lines.heads):
+        return None
+    unit_ns = PRECISIONS[precision]
+    if int(lines.times.max()) * unit_ns not in INT64:
+        return None
+    times_ns = lines.times * (_guessed_units_ns(lines.times) if precision == "auto" else unit_ns)
+    values, numbers = values_of(lines.fields, cluster), range(number, number + len(times_ns))
+    times = times_ns // (10**9 // cluster.per_second)
+    rows = MixedRows(lines.heads, times, values.shapes, values.shape_of, values.starts, values.numbers, ())
+    refused = {numbers[row]: reason for row, reason in values.refused.items()}
+    return _only_written(Batch(rows, numbers, refused, len(numbers)), ())
+
+
+def _are_heads(texts: Sequence[str]) -> bool:
+    try:
+        return all(map(_HEADS.get, texts)) or all(map(head_of, texts))
+    except LineRefused:
+        return False
+
+
+def _parse_any(body: bytes, number: int, precision: str, now_ns: int, cluster: Precision) -> Iterator[Batch]:
+    """Parse any lines, of which the first has this number."""
     # Bytes that are not UTF-8 become surrogates. `_split` refuses only the lines that contain them.
     text = body.decode(errors="surrogateescape")
     is_utf8 = text.isascii() or not _NOT_UTF8.search(text)
-    at, number = 0, 1
+    at = 0
     while at < len(text):
         split = _split(text, at, number, is_utf8=is_utf8, careful=False)
         batch = _batch(split, precision, now_ns, cluster)
@@ -107,24 +148,34 @@ def _batch(split: _Split, precision: str, now_ns: int, cluster: Precision) -> Ba
         nothing = np.empty(0, np.int64)
         return Batch(MixedRows((), nothing, (), nothing, nothing, nothing, ()), (), refused, count)
     numbers, heads, fields, time_texts = zip(*split.lines, strict=True)
-    values = values_of(fields, cluster)
-    if values is None:
+    offsets = offsets_in(fields)
+    if offsets is None:
         return None
+    values = values_of(offsets, cluster)
     refused |= {numbers[row]: reason for row, reason in values.refused.items()}
-    is_written = np.array(list(map(bool, values.shapes)))[values.shape_of]
     times_ns = _times_ns(time_texts, precision, now_ns)
+    out_of_range: list[int] = []
     if min(times_ns) not in INT64 or max(times_ns) not in INT64:
-        for row in [row for row, time in enumerate(times_ns) if time not in INT64]:
+        out_of_range = [row for row, time in enumerate(times_ns) if time not in INT64]
+        for row in out_of_range:
             advice = wrong_unit(int(time_texts[row]), f"precision={precision}")
             refused[numbers[row]] = f"{advice}: set the parameter precision to the unit of your times"
-            times_ns[row], is_written[row] = 0, False
+            times_ns[row] = 0
     times = np.array(times_ns, np.int64) // (10**9 // cluster.per_second)
     texts = [text.encode() for text in split.texts]
     rows = MixedRows(heads, times, values.shapes, values.shape_of, values.starts, values.numbers, texts)
-    if not is_written.all():
-        kept = is_written.nonzero()[0]
-        return Batch(rows.take(kept), [numbers[row] for row in kept.tolist()], refused, count)
-    return Batch(rows, numbers, refused, count)
+    return _only_written(Batch(rows, numbers, refused, count), out_of_range)
+
+
+def _only_written(batch: Batch, left_out: Sequence[int]) -> Batch:
+    """Remove the rows without a value, and those at the positions `left_out`."""
+    rows = batch.rows
+    if all(rows.shapes) and not left_out:
+        return batch
+    is_written = np.array(list(map(bool, rows.shapes)))[rows.shape_of]
+    is_written[list(left_out)] = False
+    kept = is_written.nonzero()[0]
+    return Batch(rows.take(kept), [batch.line_numbers[row] for row in kept.tolist()], batch.refused, batch.line_count)
 
 
 def _split(text: str, at: int, number: int, *, is_utf8: bool, careful: bool) -> _Split:
@@ -257,7 +308,12 @@ def _times_ns(texts: Sequence[str], precision: str, now_ns: int) -> list[int]:
 
 def _guessed_ns(time: int) -> int:
     """Convert a time to nanoseconds. Its size tells its unit, as in InfluxDB 3: below 5e9, it is in seconds."""
-    for unit_ns in (10**9, 10**6, 10**3):
-        if abs(time) * unit_ns < 5 * 10**18:
+    for unit_ns in _GUESSED_UNITS_NS:
+        if abs(time) * unit_ns < _GUESSED_MAX_NS:
             return time * unit_ns
     return time
+
+
+def _guessed_units_ns(times: NDArray[np.int64]) -> NDArray[np.int64]:
+    """The units that `_guessed_ns` chooses for positive times."""
+    return np.select([times < _GUESSED_MAX_NS // unit_ns for unit_ns in _GUESSED_UNITS_NS], _GUESSED_UNITS_NS, 1)

@@ -7,7 +7,8 @@ stores the owners, so all gateways choose the same paths.
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import pairwise, repeat
+from typing import cast
 
 import structlog
 
@@ -85,10 +86,9 @@ class DevicePaths:
         if any("," in head for head in heads):
             # Another client may have dropped the database, and the owners with it.
             database = self._refreshed(session, database, ())
-        cached, stamp = self._devices.get, database.stamp
-        devices = [cached((stamp, head)) or "" for head in heads]
+        devices = list(map(self._devices.get, zip(repeat(database.stamp), heads)))
         if all(devices):
-            return devices, {}
+            return cast(list[str], devices), {}
         new = {text: head_of(text) for text, device in zip(heads, devices, strict=True) if not device}
         database, unclaimed = self._claimed(session, database, new.values())
         found: dict[str, str] = {}

@@ -11,6 +11,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.mixed_rows import Field, Shape
+from iotdb_cluster.line_protocol.spans import Offsets, distinct_parts, joined_between, numbers_between
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision
@@ -53,7 +54,6 @@ _GUESS = np.zeros(256, np.uint8)
 _GUESS[list(b"0123456789.")], _GUESS[list(b"iu")] = _DOUBLE, _INTEGER
 _IS_DIGIT = np.isin(np.arange(256), list(b"0123456789"))
 _COMMA, _EQUALS, _QUOTE, _LINE_END, _MINUS = b',="\n-'
-_EVERY_SECOND = 0b10101010
 _SHOWN_CHARACTERS = 80
 
 _SHAPES: BoundedCache[bytes, Shape] = BoundedCache(16 * 1024 * 1024)
@@ -86,48 +86,70 @@ class Values(NamedTuple):
     """Why a line or some of its fields cannot be written, by the position of the line."""
 
 
-def values_of(lines: Sequence[str], cluster: Precision) -> Values | None:
-    """Parse the fields of lines. A single `"` stands for a string; strings are numbered in their order.
+class FieldOffsets(NamedTuple):
+    """Where the fields of some lines are in a text. `befores`, `starts` and `ends` have an item for each field."""
 
-    Returns None unless each line is a list of `name=value`.
-    """
-    joined = ("\n".join(lines) + "\n").encode(errors="surrogateescape")
-    data = np.frombuffer(joined, np.uint8)
+    text: bytes
+    befores: Offsets
+    """The character before the name."""
+    starts: Offsets
+    """The first character of the value."""
+    ends: Offsets
+    bounds: Offsets
+    """The number of the first field of each line, and then the number of all fields."""
+
+    @classmethod
+    def of(cls, text: bytes, marks: Offsets, line_befores: Offsets) -> "FieldOffsets | None":
+        """None unless the fields of each line are a list of `name=value`.
+
+        `marks` are the commas and equals signs in the fields, and the character after those of each line.
+        `line_befores` has the character before them.
+        """
+        signs = np.frombuffer(text, np.uint8).take(marks)
+        if signs[::2].tobytes().strip(b"=") or b"=" in signs[1::2].tobytes():
+            return None
+        starts, ends = marks[::2] + 1, marks[1::2].copy()
+        bounds = np.append(0, (signs[1::2] != _COMMA).nonzero()[0] + 1)
+        befores = np.append(0, ends[:-1])
+        befores[bounds[:-1]] = line_befores
+        if (starts == ends).any() or (starts == befores + 2).any():
+            return None
+        return cls(text, befores, starts, ends, bounds)
+
+
+def offsets_in(lines: Sequence[str]) -> FieldOffsets | None:
+    """Find the fields in lines that have nothing else. None unless each line is a list of `name=value`."""
+    text = "\n".join(["", *lines, ""]).encode(errors="surrogateescape")
+    data = np.frombuffer(text, np.uint8)
     marks = ((data == _EQUALS) | (data == _COMMA) | (data == _LINE_END)).nonzero()[0]
-    starts, ends = marks[::2] + 1, marks[1::2]
-    is_equals = data[marks] == _EQUALS
-    if not is_equals[::2].all() or is_equals[1::2].any() or not marks[0] or (marks[1:] - marks[:-1] == 1).any():
-        return None
-    line_ends = (data[ends] == _LINE_END).nonzero()[0] + 1
-    letters, numbers = _plain_values(joined, data, starts, ends)
+    return FieldOffsets.of(text, marks[1:], marks[data.take(marks) == _LINE_END][:-1])
+
+
+def values_of(fields: FieldOffsets, cluster: Precision) -> Values:
+    """Parse the fields of lines. A single `"` stands for a string; strings are numbered in their order."""
+    text, befores, starts, ends, bounds = fields
+    letters, numbers = _plain_values(text, starts, ends)
     malformed: dict[int, str] = {}
     refused: dict[int, str] = {}
     others = (letters == 0).nonzero()[0]
     for at, start, end in zip(others.tolist(), starts[others].tolist(), ends[others].tolist(), strict=True):
         try:
-            letters[at], numbers[at] = _value_of(joined[start:end], cluster)
+            letters[at], numbers[at] = _value_of(text[start:end], cluster)
         except (LineRefused, _OutOfRange) as error:
             letters[at] = _NO_VALUE
-            name = _name_of(joined[ends[at - 1] + 1 if at else 0 : start - 1])
-            line = int(np.searchsorted(line_ends, at, "right"))
+            name = _name_of(text[befores[at] + 1 : start - 1])
+            line = int(np.searchsorted(bounds, at, "right")) - 1
             add_reason(malformed if isinstance(error, LineRefused) else refused, line, name, str(error))
+    for line in malformed:
+        letters[bounds[line] : bounds[line + 1]] = _NO_VALUE
 
     # With a letter in place of each value, lines of one shape are equal.
-    lengths = np.empty(len(marks) + 1, np.intp)
-    lengths[:-1:2], lengths[1::2], lengths[-1] = starts + 1, ends - starts - 1, 1
-    lengths[2:-1:2] -= ends[:-1]
-    lettered = data.copy()
+    lettered = np.frombuffer(text, np.uint8).copy()
     lettered[starts] = letters
-    is_kept = np.zeros(len(lengths), np.bool_)
-    is_kept[::2] = True
-    forms = lettered[is_kept.repeat(lengths)].tobytes().split(b"\n")[:-1]
-    for line in malformed:
-        forms[line] = b""
-    places = {form: place for place, form in enumerate(dict.fromkeys(forms))}
-    shape_of = np.fromiter(map(places.__getitem__, forms), np.intp, len(forms))
-    firsts = np.concatenate(([0], line_ends[:-1]))
-    shapes = [_SHAPES.get(form) or _shape_of(form) for form in places]
-    return Values(shapes, shape_of, firsts, numbers, refused | malformed)
+    joined, field_bounds = joined_between(lettered, befores, starts + 1)
+    forms, shape_of = distinct_parts(joined, field_bounds.take(bounds))
+    shapes = [_SHAPES.get(form[1:]) or _shape_of(form[1:]) for form in forms]
+    return Values(shapes, shape_of, bounds[:-1], numbers, refused | malformed)
 
 
 def add_reason(refused: dict[int, str], line: int, field: str, reason: str) -> None:
@@ -145,7 +167,7 @@ def _name_of(hidden: bytes) -> str:
 
 
 def _shape_of(form: bytes) -> Shape:
-    pairs = [pair.split(b"=") for pair in form.split(b",")] if form else []
+    pairs = [pair.split(b"=") for pair in form.split(b",")]
     last = {name: at for at, (name, letter) in enumerate(pairs) if letter[0] != _NO_VALUE}
     shape = tuple(
         Field(node_of(_name_of(name)), *_TYPES[letter[0]]) if last.get(name) == at else None
@@ -154,50 +176,33 @@ def _shape_of(form: bytes) -> Shape:
     return _SHAPES.put(form, shape, 2 * len(form) + _BYTES_PER_FIELD * len(shape)) if last else ()
 
 
-def _plain_values(
-    joined: bytes, data: NDArray[np.uint8], starts: NDArray[np.intp], ends: NDArray[np.intp]
-) -> tuple[NDArray[np.uint8], NDArray[np.int64]]:
+def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[np.uint8], NDArray[np.int64]]:
     """The letters and numbers of ordinary decimals, integers and strings. All other values get the letter 0."""
-    first, last = data[starts], data[ends - 1]
-    letters, numbers = _GUESS[last], np.zeros(len(starts), np.int64)
-    if b'"' in joined:
-        quoted = (first == _QUOTE).nonzero()[0]
+    data = np.frombuffer(text, np.uint8)
+    last = data.take(ends - 1)
+    letters, numbers = _GUESS.take(last), np.zeros(len(starts), np.int64)
+    if b'"' in text:
+        quoted = (data.take(starts) == _QUOTE).nonzero()[0]
         letters[quoted] = np.where(ends[quoted] - starts[quoted] == 1, _STRING, 0)
         numbers[quoted] = np.arange(len(quoted))
     if len(at := (letters == _DOUBLE).nonzero()[0]):
-        found = _numbers(joined, starts[at], ends[at], pa.float64())
+        found = numbers_between(text, starts.take(at), ends.take(at), pa.float64())
         if found is None or not np.isfinite(found.view(np.float64)).all():
             letters[at] = 0
         else:
             numbers[at] = found
     if len(at := (letters == _INTEGER).nonzero()[0]):
+        own_starts = starts.take(at)
+        first, second = data.take(own_starts), data[1:].take(own_starts)
         # Arrow would take 0x10, +5 and -5u, which line protocol does not allow.
-        begins_well = _IS_DIGIT[first[at]] | ((first[at] == _MINUS) & (last[at] == ord("i")))
-        is_plain = begins_well.all() and not (data[starts[at] + 1] | 0x20 == ord("x")).any()
-        found = _numbers(joined, starts[at], ends[at] - 1, pa.int64()) if is_plain else None
+        begins_well = _IS_DIGIT.take(first) | ((first == _MINUS) & (last.take(at) == ord("i")))
+        is_plain = begins_well.all() and not (second | 0x20 == ord("x")).any()
+        found = numbers_between(text, own_starts, ends.take(at) - 1, pa.int64()) if is_plain else None
         if found is None:
             letters[at] = 0
         else:
             numbers[at] = found
     return letters, numbers
-
-
-def _numbers(
-    joined: bytes, starts: NDArray[np.intp], ends: NDArray[np.intp], kind: pa.DataType
-) -> NDArray[np.int64] | None:
-    """The bits of the numbers between offsets. None if any of them is not a number."""
-    # Arrow converts the strings without a copy, but a string array has no gaps between its strings. So the characters
-    # between two values become strings, too, and the validity bitmap marks these as null.
-    offsets = np.zeros(2 * len(starts) + 1, np.int32)
-    offsets[1::2], offsets[2::2] = starts, ends
-    is_text = np.full(len(starts) // 4 + 1, _EVERY_SECOND, np.uint8)
-    buffers = [pa.py_buffer(is_text), pa.py_buffer(offsets), pa.py_buffer(joined)]
-    texts = pa.Array.from_buffers(pa.string(), 2 * len(starts), buffers)
-    try:
-        numbers = texts.cast(kind)
-    except pa.ArrowInvalid:
-        return None
-    return np.frombuffer(numbers.buffers()[1], np.int64, len(numbers))[1::2]
 
 
 def _value_of(text: bytes, cluster: Precision) -> tuple[int, int]:

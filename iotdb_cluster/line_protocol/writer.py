@@ -88,7 +88,9 @@ class LineWriter:
         # The cluster refuses a whole row for one value. So the values are sent again, one in a row. That includes the
         # other rows of these devices, or an earlier line would overwrite a later one.
         doubtful = {rows.devices[row] for row, error in refused.items() if error.code not in _OF_WHOLE_LINES}
-        is_done = np.array([device not in doubtful for device in rows.devices], np.bool_)
+        is_done = np.ones(len(rows), np.bool_)
+        if doubtful:
+            is_done[:] = [device not in doubtful for device in rows.devices]
         errors |= {int(places[row]): error for row, error in refused.items() if is_done[row]}
         widths = np.array([len(shape) - shape.count(None) for shape in rows.shapes], np.intp)[rows.shape_of]
         widths[list(refused)] = 0

@@ -1,0 +1,49 @@
+"""Converts and copies many parts of a text at once, without a Python object for each part."""
+
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+Offsets = NDArray[np.intp]
+Text = bytes | NDArray[np.uint8]
+
+_EVERY_SECOND = 0b10101010
+
+
+def numbers_between(text: Text, starts: Offsets, ends: Offsets, kind: pa.DataType) -> NDArray[np.int64] | None:
+    """The bits of the numbers between ascending offsets. None if any of them is not a number."""
+    is_wanted = np.full(len(starts) // 4 + 1, _EVERY_SECOND, np.uint8)
+    try:
+        numbers = _with_gaps(text, starts, ends, pa.py_buffer(is_wanted)).cast(kind)
+    except pa.ArrowInvalid:
+        return None
+    return np.frombuffer(numbers.buffers()[1], np.int64, len(numbers))[1::2]
+
+
+def joined_between(text: Text, starts: Offsets, ends: Offsets) -> tuple[memoryview, NDArray[np.int32]]:
+    """The parts between ascending offsets, one after the other. Also returns where each begins, and the last ends."""
+    wanted = np.arange(1, 2 * len(starts), 2, dtype=np.int32)
+    positions = pa.Array.from_buffers(pa.int32(), len(wanted), [None, pa.py_buffer(wanted)])
+    _, offsets, joined = _with_gaps(text, starts, ends, None).take(positions).buffers()
+    bounds = np.frombuffer(offsets, np.int32, len(starts) + 1)
+    return memoryview(joined)[: bounds[-1]], bounds
+
+
+def distinct_parts(text: memoryview, bounds: NDArray[np.int32]) -> tuple[list[bytes], Offsets]:
+    """The different parts between consecutive bounds, in their order, and the position of each part among these."""
+    count = len(bounds) - 1
+    parts = pa.Array.from_buffers(pa.binary(), count, [None, pa.py_buffer(bounds), pa.py_buffer(text)])
+    encoded = parts.dictionary_encode()
+    return encoded.dictionary.to_pylist(), np.frombuffer(encoded.indices.buffers()[1], np.int32, count).astype(np.intp)
+
+
+def _with_gaps(text: Text, starts: Offsets, ends: Offsets, validity: Any) -> Any:
+    """An array in which every second string is a part. It shares the memory of the text.
+
+    Arrow allows no gaps between strings. So the characters before each part become a string, too.
+    """
+    offsets = np.zeros(2 * len(starts) + 1, np.int32)
+    offsets[1::2], offsets[2::2] = starts, ends
+    return pa.Array.from_buffers(pa.binary(), 2 * len(starts), [validity, pa.py_buffer(offsets), pa.py_buffer(text)])
