@@ -16,6 +16,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
+from iotdb_cluster.journald import print_error
 from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.node.logging import set_up_logging
@@ -77,7 +78,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         )
     except ClusterError as error:
         place = f"{load(options.conf).settings.data_dir}: " if isinstance(error, Corruption) else ""
-        print(f"iotdb-cluster: {place}{error}", file=sys.stderr)
+        _complain(f"{place}{error}")
         # These need a person. Others may pass: a full disk has room again, or the network comes up.
         return 2 if isinstance(error, StartRefused | Corruption) else 1
 
@@ -150,7 +151,7 @@ def start(
 
 
 def _complain(reason: str) -> None:
-    print(f"iotdb-cluster: {reason}", file=sys.stderr, flush=True)
+    print_error(f"iotdb-cluster: {reason}")
 
 
 def _show_when_serving(settings: Settings, console: str) -> None:

@@ -1,12 +1,12 @@
 """Options that several commands have."""
 
-import sys
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from iotdb_cluster.client.local_time import local_time_zone
+from iotdb_cluster.journald import print_error
 from iotdb_cluster.types.time_zones import normalised
 
 ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration directory.")]
@@ -47,7 +47,7 @@ def zone_named(option: str | None) -> str:
 
 
 def complain(what: str) -> None:
-    print(f"iotdb-cluster: {what}", file=sys.stderr)
+    print_error(f"iotdb-cluster: {what}")
 
 
 def say(what: str) -> None:

@@ -17,6 +17,7 @@ from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
+from iotdb_cluster.journald import LogHandler, is_journal, print_error, with_priority
 from iotdb_cluster.text_log import text_renderers
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
@@ -97,7 +98,7 @@ def gateway(
             signal.signal(number, lambda _number, _frame: None)
         process.run()
     except (ClusterError, ValueError) as error:
-        print(f"iotdb-cluster gateway: {getattr(error, 'message', error)}", file=sys.stderr)
+        print_error(f"iotdb-cluster gateway: {getattr(error, 'message', error)}")
         raise typer.Exit(2) from error
 
 
@@ -106,6 +107,10 @@ def _stop_at_end_of_input(process: GatewayProcess) -> None:
     while os.read(sys.stdin.fileno(), 1_024):
         pass
     process.stop()
+
+
+def _add_priority(_logger: object, method: str, line: object) -> str:
+    return with_priority(str(line), logging.getLevelNamesMapping().get(method.upper(), logging.ERROR))
 
 
 def _set_up_log() -> None:
@@ -119,9 +124,10 @@ def _set_up_log() -> None:
         structlog.processors.add_log_level,
         structlog.processors.TimeStamper(fmt="iso"),
     ]
-    structlog.configure(processors=[*shared, *renderers], logger_factory=structlog.PrintLoggerFactory(sys.stderr))
+    own = [*shared, *renderers, _add_priority] if is_journal(sys.stderr) else [*shared, *renderers]
+    structlog.configure(processors=own, logger_factory=structlog.PrintLoggerFactory(sys.stderr))
     # Programs with a `Session` use `tls`, too, so it logs through the standard library.
-    handler = logging.StreamHandler(sys.stderr)
+    handler = LogHandler(sys.stderr)
     handler.setFormatter(
         structlog.stdlib.ProcessorFormatter(
             foreign_pre_chain=[*shared, structlog.stdlib.ExtraAdder()],

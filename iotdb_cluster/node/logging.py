@@ -11,6 +11,7 @@ import structlog
 from structlog.typing import Processor
 
 from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.journald import LogHandler
 from iotdb_cluster.new_files import make_directories
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.text_log import text_renderers
@@ -20,7 +21,7 @@ from iotdb_cluster.types.sizes import MIB
 def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:
     """Log to `log_file`, or to `stream` if there is none. Replaces an earlier set-up."""
     level = getattr(logging, settings.log_level.upper())
-    handler = _file_handler(settings) if settings.log_file else logging.StreamHandler(stream)
+    handler = _file_handler(settings) if settings.log_file else LogHandler(stream)
     as_text = settings.log_format == "text" or (
         settings.log_format == "auto" and not settings.log_file and stream.isatty()
     )

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -9,6 +10,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from iotdb_cluster.journald import is_journal
+from iotdb_cluster.node.child_log import copy_log
 from iotdb_cluster.types.child_environment import child_environment
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.report import ProcessReport
@@ -138,10 +141,13 @@ class Supervisor(ABC):
                 env={**inherited, **launch.variables, GATEWAY_KEY_VARIABLE: key},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
-                stderr=output,
+                stderr=subprocess.PIPE if is_journal(sys.stderr) else output,
                 pass_fds=launch.descriptors,
                 start_new_session=True,
             )
+        if process.stderr is not None:
+            arguments = (process.stderr, self._log_path, sys.stderr, self._name)
+            threading.Thread(target=copy_log, args=arguments, name=f"{self._name}_log", daemon=True).start()
         assert process.stdin is not None and process.stdout is not None
         with process.stdin, process.stdout:
             line = process.stdout.readline().decode().strip()
