@@ -99,7 +99,7 @@ reader_idle_ms: 300000
 # Maximum time for a statement, or for fetching more rows.
 query_timeout_ms: 60000
 
-# A query that needs more memory fails.
+# A query that needs more memory fails. The default is lower with less than 4 GB of memory.
 query_memory_limit_mb: 256
 
 # Maximum number of open queries on this node.
@@ -151,10 +151,12 @@ pg_bind_address: "127.0.0.1"
 # Maximum number of connections to pg_port. Further ones are rejected with a message.
 pg_connection_max_count: 100
 
-# Maximum number of queries on pg_port that run at the same time. Further ones wait.
+# Maximum number of queries on pg_port that run at the same time. Further ones wait. The default is lower with
+# less than 8 GB of memory.
 pg_query_max_count: 6
 
-# Maximum memory of the process behind pg_port. Beyond that, its running queries fail.
+# Maximum memory of the process behind pg_port. Beyond that, its running queries fail. The default is lower
+# with less than 8 GB of memory.
 pg_memory_limit_mb: 2048
 
 # All users may use pg_port even if the kernel has no Landlock. Otherwise only the main account may.

@@ -17,9 +17,11 @@ import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
 from iotdb_cluster.journald import print_error
+from iotdb_cluster.machine_memory import read_memory
 from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.node.logging import set_up_logging
+from iotdb_cluster.node.memory_defaults import lowered_defaults
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import NodeId
 
@@ -126,6 +128,10 @@ def start(
     log = structlog.get_logger()
     for notice in configuration.notices:
         log.warning("configuration_notice", file=str(configuration.file), notice=notice)
+    memory = read_memory()
+    if lowered := lowered_defaults(memory, configuration.chosen):
+        log.info("memory_defaults_lowered", memory_mb=memory.total_mb, settings=lowered)
+        configuration = replace(configuration, settings=replace(configuration.settings, **lowered))
 
     def on_address(address: str) -> None:
         if show_address:

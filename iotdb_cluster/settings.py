@@ -279,7 +279,9 @@ class Settings:
         300_000, "Close readers and queries after this time without a fetch.", TIME_MS
     )
     query_timeout_ms: int = CLIENTS.setting(60_000, "Maximum time for a statement, or for fetching more rows.", TIME_MS)
-    query_memory_limit_mb: int = CLIENTS.setting(256, "A query that needs more memory fails.", SIZE_MB)
+    query_memory_limit_mb: int = CLIENTS.setting(
+        256, "A query that needs more memory fails. The default is lower with less than 4 GB of memory.", SIZE_MB
+    )
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
     session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)
     time_zone: str = CLIENTS.setting("+08:00", "Time zone of a session that names none.", _time_zone)
@@ -321,11 +323,15 @@ class Settings:
         100, "Maximum number of connections to pg_port. Further ones are rejected with a message.", _between(1, 10_000)
     )
     pg_query_max_count: int = POSTGRESQL.setting(
-        6, "Maximum number of queries on pg_port that run at the same time. Further ones wait.", _between(1, 1_000)
+        6,
+        "Maximum number of queries on pg_port that run at the same time. Further ones wait. The default is lower "
+        "with less than 8 GB of memory.",
+        _between(1, 1_000),
     )
     pg_memory_limit_mb: int = POSTGRESQL.setting(
         2_048,
-        "Maximum memory of the process behind pg_port. Beyond that, its running queries fail.",
+        "Maximum memory of the process behind pg_port. Beyond that, its running queries fail. The default is lower "
+        "with less than 8 GB of memory.",
         _between(256, 1_048_576),
     )
     pg_allow_unconfined: bool = POSTGRESQL.setting(

@@ -18,6 +18,7 @@ from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
 from iotdb_cluster.journald import LogHandler, is_journal, print_error, with_priority
+from iotdb_cluster.machine_memory import read_memory
 from iotdb_cluster.text_log import text_renderers
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
@@ -86,7 +87,8 @@ def gateway(
             tls=tls,
             pg_address=parse_address(pg_address) if pg_address else None,
             body_max_bytes=body_max_mb * MIB,
-            bodies_max_bytes=max(BODIES_MAX_BYTES, 2 * body_max_mb * MIB),
+            bodies_max_bytes=read_memory().share_mb(16, least_mb=2 * body_max_mb, most_mb=BODIES_MAX_BYTES // MIB)
+            * MIB,
         )
         process = GatewayProcess(settings)
         if until_input_ends:

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
+from iotdb_cluster.machine_memory import PLENTY, Memory
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.old_wording import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
@@ -15,6 +16,11 @@ CONSISTENCY_STRONG = "strong"
 
 CLIENT_CHECK_MS = 200
 """A running query looks this often whether its client is still there."""
+
+MEMORY_CHECK_BYTES = 8 * MIB
+"""A query looks at the machine's memory whenever it has grown by so much. A smaller query is never refused."""
+COPIES_AT_ONCE = 3
+"""A sort or a join of batches briefly needs so many further copies of what it holds."""
 
 
 class QueryEnded(RequestError):
@@ -38,7 +44,7 @@ class QueryTooLong(RequestError):
 
 
 class QueryTooLarge(RequestError):
-    """The query needs more memory than `query_memory_limit_mb`."""
+    """The query needs more memory than `query_memory_limit_mb`, or than the machine has left."""
 
 
 class Guard(Protocol):
@@ -68,6 +74,8 @@ class QueryContext:
         zone: tzinfo = UTC,
         precision: Precision = Precision.MS,
         timeout_ms: int | None = None,
+        *,
+        read_memory: Callable[[], Memory] = lambda: PLENTY,
     ) -> None:
         self.id = query_id
         self.zone = zone
@@ -81,6 +89,9 @@ class QueryContext:
         self._ended: RequestError | None = None
         self._held: dict[int, int] = {}
         self._held_bytes = 0
+        self._read_memory = read_memory
+        self._checked_bytes = 0
+        """The most that the query held at a check of the machine's memory."""
         self.is_abandoned: Callable[[], bool] = lambda: False
         """True if the client has disconnected."""
         self._client_seen_ms = clock.now_ms()
@@ -135,4 +146,16 @@ class QueryContext:
                 f"the query holds {self._held_bytes // MIB} MB, query_memory_limit_mb is {self._limit_mb}: "
                 "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
                 "(ALIGN BY DEVICE in the current dialect)"
+            )
+        if self._held_bytes >= self._checked_bytes + MEMORY_CHECK_BYTES:
+            self._checked_bytes = self._held_bytes
+            self._check_machine()
+
+    def _check_machine(self) -> None:
+        """Each query has a limit, but many at once could take all memory, and the kernel would kill the node."""
+        memory, held_mb = self._read_memory(), self._held_bytes // MIB
+        if memory.spare_mb < COPIES_AT_ONCE * held_mb:
+            raise QueryTooLarge(
+                f"the query holds {held_mb} MB, and the node has only {memory.available_mb:,} of its "
+                f"{memory.total_mb:,} MB of memory left: try again when fewer queries run, or select less at once"
             )

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.machine_memory import PLENTY, Memory
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.replication.peers import Peers
 from iotdb_cluster.replication.runtime import Runtime
@@ -49,6 +50,7 @@ class Context:
     submit: Submit
     metrics: Metrics
     hasher: Hasher
+    read_memory: Callable[[], Memory] = lambda: PLENTY
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()

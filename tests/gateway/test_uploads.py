@@ -13,6 +13,7 @@ from iotdb_cluster.client import cluster_secrets
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.gateway.console import import_process, imports, uploads
+from iotdb_cluster.machine_memory import Memory
 from tests.certificates import as_settings, issued
 from tests.environments import NEEDED, SECRET, SECRETS, lacking, names_with_secret
 from tests.gateway.rig import ROOT, Http, gateway
@@ -166,6 +167,14 @@ def test_a_reader_that_exceeds_a_limit_ends_alone(
     replace_importer(monkeypatch, line)
     path = uploaded(http)
     assert message in outcome(http, path, {})["error"]
+    assert 200 == http.ask("DELETE", path, b"", ROOT, {}).status
+
+
+def test_an_import_stops_when_the_machine_runs_out_of_memory(http: Http, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(import_process, "read_memory", lambda: Memory(2_048, 300))
+    replace_importer(monkeypatch, "worker.time.sleep(600)")
+    path = uploaded(http)
+    assert "has only 300 of its 2,048 MB of memory left" in outcome(http, path, {})["error"]
     assert 200 == http.ask("DELETE", path, b"", ROOT, {}).status
 
 

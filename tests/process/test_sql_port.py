@@ -5,6 +5,7 @@ import os
 import socket
 import subprocess
 import sys
+import time
 from dataclasses import fields
 from pathlib import Path
 from types import SimpleNamespace
@@ -64,6 +65,32 @@ def test_the_first_connection_starts_the_process_and_its_crash_harms_nothing(tmp
         wait_for(lambda: not is_alive(second.pid), "the process ends with its node")
     finally:
         cluster.stop()
+
+
+@pytest.mark.long
+def test_an_idle_process_exits_and_the_next_connection_starts_another(tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys\n"
+        "if 'iotdb_cluster.standard_sql' in sys.orig_argv:\n"
+        "    from iotdb_cluster.standard_sql.protocol import server\n"
+        "    server.IDLE_S = 1.0\n"
+    )
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    cluster = LocalCluster.open(tmp_path / "cluster", node_count=1, with_gateways=True)
+    (node,) = cluster.nodes
+    try:
+        cluster.start_on_free_ports(give_up=lambda: False)
+        for _ in range(2):
+            with connect(node) as connection:
+                # An open connection keeps the process, however long it is idle.
+                time.sleep(2.5)
+                assert (1,) == connection.execute("SELECT 1").fetchone()
+                assert 1 == len(sql_processes(node))
+            wait_for(lambda: not psutil.Process(node.pid).children()[1:], "only the gateway is left")
+    finally:
+        cluster.stop()
+    logs = "".join(file.read_text() for file in (tmp_path / "cluster").rglob("*.log") if "raft" not in file.parts)
+    assert ("standard_sql_idle" in logs, "standard_sql_ended" in logs) == (True, False)
 
 
 @pytest.mark.long

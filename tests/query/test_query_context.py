@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.machine_memory import Memory
 from iotdb_cluster.query.context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.sizes import MIB
@@ -57,6 +58,16 @@ def test_the_memory_of_all_operators_counts(context: QueryContext) -> None:
         context.track_memory(other, MIB + 1)
     context.track_memory(one, 0)
     context.track_memory(other, 2 * MIB)
+
+
+def test_only_a_large_query_is_refused_while_the_machine_is_short_of_memory(clock: HandClock) -> None:
+    context = QueryContext(1, clock, Settings(), None, read_memory=lambda: memory)
+    memory = Memory(2_048, 0)
+    context.track_memory(clock, 7 * MIB)
+    memory = Memory(2_048, 700)
+    context.track_memory(clock, 50 * MIB)
+    with pytest.raises(QueryTooLarge, match="holds 70 MB, and the node has only 700 of its 2,048 MB"):
+        context.track_memory(clock, 70 * MIB)
 
 
 def test_the_consistency_level_of_the_session_replaces_the_setting(clock: HandClock) -> None:

@@ -14,6 +14,7 @@ from typing import IO
 import structlog
 
 from iotdb_cluster.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
+from iotdb_cluster.machine_memory import read_memory
 from iotdb_cluster.types.child_environment import child_environment
 
 log = structlog.get_logger()
@@ -63,6 +64,12 @@ def _progress_of(process: subprocess.Popen[bytes], task: ImportTask) -> Generato
             latest = json.loads(line)
         if "step" not in latest:
             return latest
+        if (memory := read_memory()).spare_mb < 0:
+            log.warning("import_lacks_memory", user=task.user, available_mb=memory.available_mb)
+            return _failure(
+                f"{task.name}: the node has only {memory.available_mb:,} of its {memory.total_mb:,} MB of memory left, "
+                f"so the import has stopped: try again later, {_REMEDY}"
+            )
         yield latest
     status = process.wait()
     log.warning("import_process_failed", user=task.user, status=status)

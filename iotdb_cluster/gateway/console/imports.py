@@ -17,18 +17,22 @@ from iotdb_cluster.gateway.console.import_task import Event, ImportTask
 from iotdb_cluster.gateway.console.uploads import Upload, Uploads, require_write_privilege
 from iotdb_cluster.gateway.requests import Call, HttpRefused, StreamedResponse
 from iotdb_cluster.gateway.rest.bodies import json_of
+from iotdb_cluster.machine_memory import read_memory
 from iotdb_cluster.types.gateway_proof import forwarded_for
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.sizes import MIB
 
 IMPORTS_AT_ONCE = 3
 """An ordinary one takes about 200 MB of memory. Others wait."""
+MACHINE_MB_PER_IMPORT = 2_048
+"""A small machine runs fewer imports at once."""
 IMPORTS_OF_USER_AT_ONCE = 2
 REQUESTS_OF_USER_MAX_COUNT = 4
 """Running and waiting imports of one user. Each occupies a thread of the gateway."""
 OPTIONS_MAX_BYTES = 1 * MIB
 
 MEMORY_MAX_MB = 1_024
+MEMORY_LEAST_MB = 512
 CPU_BASE_S = 60
 CPU_S_PER_MB = 20
 """The slowest files are workbooks and archives, which stand for ten times their size or more."""
@@ -38,7 +42,8 @@ CPU_MAX_S = 3_600
 class Places:
     """Decides which imports run, so that one user cannot keep all others waiting. Any thread may use it."""
 
-    def __init__(self) -> None:
+    def __init__(self, count: int = IMPORTS_AT_ONCE) -> None:
+        self._count = count
         self._changed = threading.Condition()
         self._requests: Counter[str] = Counter()
         self._running: Counter[str] = Counter()
@@ -60,7 +65,7 @@ class Places:
         """Wait for a place. After True, the caller must `release` it."""
 
         def has_room() -> bool:
-            return self._running.total() < IMPORTS_AT_ONCE and self._running[user] < IMPORTS_OF_USER_AT_ONCE
+            return self._running.total() < self._count and self._running[user] < IMPORTS_OF_USER_AT_ONCE
 
         with self._changed:
             if not self._changed.wait_for(has_room, timeout_s):
@@ -79,7 +84,7 @@ class Imports:
 
     def __init__(self, uploads: Uploads) -> None:
         self._uploads = uploads
-        self._places = Places()
+        self._places = Places(max(1, min(IMPORTS_AT_ONCE, read_memory().nominal_mb // MACHINE_MB_PER_IMPORT)))
 
     def run(self, call: Call) -> Response:
         """POST `/api/uploads/{id}/import?dry_run=&skip_bad=`, with the importer's options as JSON.
@@ -132,6 +137,6 @@ def _task_of(call: Call, upload: Upload) -> ImportTask:
         tls_files=tls_files,
         timeout_ms=settings.query_timeout_ms,
         unpacked_max_bytes=settings.uploads_max_bytes,
-        memory_max_mb=MEMORY_MAX_MB,
+        memory_max_mb=read_memory().share_mb(3, least_mb=MEMORY_LEAST_MB, most_mb=MEMORY_MAX_MB),
         cpu_max_s=min(CPU_MAX_S, CPU_BASE_S + CPU_S_PER_MB * upload.size // MIB),
     )

@@ -94,4 +94,5 @@ class MirroredReads:
         return await self._node.group_client.retry_while_moving(attempt, context.deadline)
 
     def _context(self) -> QueryContext:
-        return QueryContext(next(self._query_ids), self._node.context.clock, self._node.context.settings, None)
+        node = self._node.context
+        return QueryContext(next(self._query_ids), node.clock, node.settings, None, read_memory=node.read_memory)

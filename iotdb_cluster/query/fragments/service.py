@@ -183,7 +183,8 @@ class Fragments:
 
     def _context(self, request: calls.ReadRequest) -> QueryContext:
         """Callers do not cancel a call, so an abandoned one ends at its deadline."""
-        context = QueryContext(0, self._node.context.clock, self._node.context.settings, request.consistency)
+        node = self._node.context
+        context = QueryContext(0, node.clock, node.settings, request.consistency, read_memory=node.read_memory)
         context.deadline = self._deadline(request.timeout_ms)
         return context
 

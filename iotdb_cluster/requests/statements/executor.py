@@ -92,6 +92,7 @@ class Statements:
             zone,
             self._node.precision,
             timeout_ms,
+            read_memory=context.read_memory,
         )
 
     async def query(

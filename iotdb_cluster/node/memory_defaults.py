@@ -1,0 +1,20 @@
+"""Lowers the defaults of the memory limits on a small machine (docs/deploy.md, "Sizing")."""
+
+from collections.abc import Collection
+from typing import Any
+
+from iotdb_cluster.machine_memory import Memory
+from iotdb_cluster.settings import Settings
+
+
+def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
+    """The settings whose default is too large for this memory, with their values. The `chosen` ones stay."""
+    usual = Settings()
+    sql_mb = memory.share_mb(4, least_mb=384, most_mb=usual.pg_memory_limit_mb)
+    query_mb = memory.share_mb(16, least_mb=64, most_mb=usual.query_memory_limit_mb)
+    fitting = {
+        "query_memory_limit_mb": query_mb,
+        "pg_memory_limit_mb": sql_mb,
+        "pg_query_max_count": max(2, sql_mb // usual.query_memory_limit_mb),
+    }
+    return {name: value for name, value in fitting.items() if name not in chosen and value < getattr(usual, name)}
