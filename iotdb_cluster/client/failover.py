@@ -101,6 +101,7 @@ class Failover(Generic[C]):
         repeatable: bool,
         patient: bool = False,
         timeout_ms: int | None = None,
+        is_given_up: Callable[[], bool] = lambda: False,
     ) -> T:
         """Call `attempt(connection, timeout_ms)` until it succeeds, its error is final, or the time is over.
 
@@ -109,6 +110,7 @@ class Failover(Generic[C]):
         be harmless, even if another client wrote in between. A `patient` call gives one node all the remaining time.
         If it was slow there, it never goes to that node again: more copies would only add to the load. A query that
         a node has ended for its time limit is never repeated. `timeout_ms` replaces the timeout of the constructor.
+        With `is_given_up`, another thread can end the repetitions.
 
         A silent node is left early for the next one. If no node does better, the link may be slow. So after each round
         in which a node was silent, the nodes get twice the time.
@@ -145,7 +147,7 @@ class Failover(Generic[C]):
                 elif not had_no_effect(error):
                     error.message += f"; before that: {cause.message}"
                     raise
-                if not may_repeat or self.address in slow_at:
+                if not may_repeat or self.address in slow_at or is_given_up():
                     raise
                 if self._now_s() + pause_s >= ends_at_s:
                     if failures > 1 and self._has_met_one:

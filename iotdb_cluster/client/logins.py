@@ -7,12 +7,13 @@ from time import monotonic
 from typing import Any, TypeVar
 
 from iotdb_cluster.client.failover import Address, Failover
+from iotdb_cluster.client.routes import RouteFinder, Routes
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, SqlDialect
-from iotdb_cluster.types.identity import NodeId, Term
+from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.wire import structs
@@ -22,10 +23,8 @@ SERVICE = "ClientExtension"
 PROTOCOL_V1 = 0
 CLOSE_TIMEOUT_MS = 1_000
 REPORT_TIMEOUT_MS = 1_000
-ROUTES_FOR_S = 10.0
-"""Leaders change without notice, so the nodes are asked again after this time."""
-SILENT_FOR_S = 60.0
-"""A node that did not answer is not asked again for this time, because each question holds up the caller."""
+LAYOUT_TIMEOUT_MS = 3_000
+"""The time for the report with the databases. It suffices to leave one silent node for the next."""
 
 T = TypeVar("T")
 
@@ -62,44 +61,22 @@ class Login:
         self.client.close()
 
 
-class Routes:
-    """The client port of the leader of each device, at the time of the reports.
-
-    An outdated route only costs time, because every node forwards calls to the leader.
-    """
-
-    def __init__(self, reports: Mapping[Address, Report]) -> None:
-        address_of = {report.node.identifier: address for address, report in reports.items()}
-        leaders: dict[NodeId, tuple[Term, NodeId]] = {}
-        for report in reports.values():
-            for group in report.groups:
-                if group.header is not None and group.leader is not None:
-                    heard = (group.term, group.leader)
-                    leaders[group.header] = max(heard, leaders.get(group.header, heard))
-        self._addresses = {header: address_of.get(leader) for header, (_, leader) in leaders.items()}
-        self._newest = max(reports.values(), key=lambda report: report.age, default=None)
-
-    def leader_of(self, device: str) -> Address | None:
-        """The client port of the leader for a device; None if it is not known."""
-        header = self._newest.header_of(device) if self._newest else None
-        return None if header is None else self._addresses.get(header)
-
-
 class Logins:
     """The logins of one session, for one thread at a time; only `cancel` may be called from others.
 
-    With `direct`, calls for a device go to its leader first, over a login of their own.
+    With `direct`, calls for a device go to its leader first, over a login of their own. Each `Failover` may then be
+    used by another thread.
     """
 
     def __init__(self, addresses: Sequence[Address], account: Account, timeout_ms: int, *, direct: bool) -> None:
         self._addresses = addresses
         self._account = account
         self._timeout_ms = timeout_ms
-        self._direct = direct
+        self.is_direct = direct
         self._any = Failover(addresses, self._log_in, timeout_ms)
-        self._routes = Routes({})
-        self._routes_until_s = 0.0
-        self._silent_until_s: dict[Address, float] = {}
+        self._for_reports = Failover(addresses, self._log_in, min(timeout_ms, LAYOUT_TIMEOUT_MS))
+        """A timeout ends a login with its open queries, so reports have their own."""
+        self._finder = RouteFinder(addresses, self._ask_layout, self._ask_node)
         self._by_leader: dict[Address, Failover[Login]] = {}
         self._precision: Precision | None = None
 
@@ -117,19 +94,15 @@ class Logins:
 
     def failover_for(self, device: str | None = None) -> Failover[Login]:
         """The connection for a call. For the rows of a device, its leader is tried first."""
-        if device is None or not self._direct:
+        if device is None or not self.is_direct:
             return self._any
-        now_s = monotonic()
-        if now_s >= self._routes_until_s:
-            self._routes_until_s = now_s + ROUTES_FOR_S
-            self._learn_routes()
-        leader = self._routes.leader_of(device)
-        if leader is None:
-            return self._any
-        if leader not in self._by_leader:
-            others = [address for address in self._addresses if address != leader]
-            self._by_leader[leader] = Failover([leader, *others], self._log_in, self._timeout_ms)
-        return self._by_leader[leader]
+        return self._failover_at(self._routes().leader_of(device))
+
+    def failovers_for(self, blocks: Sequence[Sequence[str]]) -> list[list[Failover[Login]]]:
+        """`failover_for` each of the sorted devices of some blocks. A device gets the same one in all blocks."""
+        leaders = list(map(self._routes().leaders_of, blocks))
+        failovers = {leader: self._failover_at(leader) for leader in set[Address | None]().union(*leaders)}
+        return [list(map(failovers.__getitem__, own)) for own in leaders]
 
     def close(self) -> None:
         """Log out everywhere."""
@@ -162,33 +135,56 @@ class Logins:
     # -- inside --------------------------------------------------------------------------------------------------------
 
     def _failovers(self) -> list[Failover[Login]]:
-        return [self._any, *self._by_leader.values()]
+        return [self._any, self._for_reports, *self._by_leader.values()]
 
-    def _learn_routes(self) -> None:
-        """Ask every node for the leaders of its groups. Skip nodes that do not answer."""
-        reports: dict[Address, Report] = {}
-        for address in self._addresses:
-            if monotonic() < self._silent_until_s.get(address, 0.0):
-                continue
-            try:
-                reports[address] = self._report_of(address)
-            except RequestError:
-                self._silent_until_s[address] = monotonic() + SILENT_FOR_S
-        self._routes = Routes(reports)
-        # Calls that switched to another node return to the leader.
-        for failover in self._by_leader.values():
-            failover.reset()
+    def _routes(self) -> Routes:
+        if self._finder.refresh():
+            # Calls that switched to another node return to the leader.
+            for failover in self._by_leader.values():
+                failover.reset()
+        return self._finder.routes
 
-    def _report_of(self, address: Address) -> Report:
-        login = self._log_in(address, REPORT_TIMEOUT_MS)
+    def _failover_at(self, leader: Address | None) -> Failover[Login]:
+        """The connection that tries a leader first, and then the given nodes."""
+        if leader is None:
+            self._finder.note_miss()
+            return self._any
+        if leader == self._any.address:
+            return self._any
+        if leader not in self._by_leader:
+            others = [address for address in self._addresses if address != leader]
+            self._by_leader[leader] = Failover([leader, *others], self._log_in_for_leader, self._timeout_ms)
+        if self._by_leader[leader].address != leader:
+            self._finder.note_miss()
+        return self._by_leader[leader]
+
+    def _ask_layout(self) -> tuple[Address, Report]:
+        def attempt(login: Login, timeout_ms: int) -> tuple[Address, Report]:
+            answer = login.client.call("report", (login.session_id,), min(timeout_ms, REPORT_TIMEOUT_MS))
+            return login.address, Report.from_json(answer.json)
+
+        return self._for_reports.run(attempt, repeatable=True)
+
+    def _ask_node(self, address: Address) -> Report:
+        with ThriftClient(address, SERVICE, connect_timeout_ms=REPORT_TIMEOUT_MS, tls=self._account.tls) as client:
+            return Report.from_json(client.call("health", (False,), REPORT_TIMEOUT_MS).json)
+
+    def _log_in_for_leader(self, address: Address, timeout_ms: int) -> Login:
+        """Log in at a leader, or at a given node in its place.
+
+        The user has not chosen the address of a leader. So only a node of the same cluster gets the password there, and
+        any failure only means that the given nodes take the call.
+        """
+        if address in self._addresses:
+            return self._log_in(address, timeout_ms, has_others=True)
         try:
-            answer = login.client.call("report", (login.session_id,), REPORT_TIMEOUT_MS)
-            return Report.from_json(answer.json)
-        finally:
-            _log_out(login, login.client)
-            login.close()
+            if self._ask_node(address).cluster_id != self._finder.routes.cluster_id:
+                raise Unreachable(f"{address_text(address)} is a node of another cluster")
+            return self._log_in(address, timeout_ms, has_others=True)
+        except RequestError as error:
+            raise Unreachable(error.message) from error
 
-    def _log_in(self, address: Address, timeout_ms: int) -> Login:
+    def _log_in(self, address: Address, timeout_ms: int, *, has_others: bool = False) -> Login:
         account = self._account
         client = ThriftClient(address, SERVICE, connect_timeout_ms=timeout_ms, tls=account.tls)
         try:
@@ -212,7 +208,7 @@ class Logins:
             client.close()
             raise
         # A silent node may only be busy. To give it up early helps only if there is another one.
-        if len(self._addresses) > 1:
+        if has_others or len(self._addresses) > 1:
             client.is_alive = liveness_at(address, SERVICE, "getProperties", account.tls, round_trip_s)
         return Login(address, client, answer.sessionId, precision)
 

@@ -3,6 +3,9 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+import numpy as np
+
+from iotdb_cluster.client.leader_calls import NumberedBlock, by_leader, run_in_parallel
 from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.statuses import check, error_of_status, had_no_effect
 from iotdb_cluster.client.tables.blocks import TableBlock
@@ -49,7 +52,7 @@ class RowCalls:
             if len(outcomes) != len(unsent):
                 raise next((error for error in outcomes if error), MalformedInput("fewer statuses than rows"))
             errors = {row: error for row, error in zip(unsent, outcomes, strict=True) if error is not None}
-            again = {row: error for row, error in errors.items() if self._may_repeat(error)}
+            again = {row: error for row, error in errors.items() if _may_repeat(error, repeatable=self._repeatable)}
             refused.update((row, error) for row, error in errors.items() if row not in again)
             unsent[:] = again
             if again:
@@ -64,28 +67,66 @@ class RowCalls:
         return refused
 
     def insert_blocks(self, parts: Sequence[TableBlock]) -> Refused:
-        blocks = [encode_plan(BlockPlan(ROOT, part.block)) for part in parts]
-        rows = [row for part in parts for row in part.rows.tolist()]
+        """Write blocks in their order. Raises an error only if no node has given a result for single rows."""
+        shares = by_leader(self._logins, [NumberedBlock(part.block, part.rows) for part in parts])
+        calls = {failover: _BlockCall(share, repeatable=self._repeatable) for failover, share in shares.items()}
+        outcomes = run_in_parallel({at: call.attempt for at, call in calls.items()}, repeatable=self._repeatable)
+        failed = {call: error for call, error in zip(calls.values(), outcomes, strict=True) if error is not None}
+        if len(failed) == len(calls) and all(call.refused is None for call in failed):
+            # The error must not say that nothing was written if one call may have had an effect.
+            raise max(failed.values(), key=lambda error: isinstance(error, OutcomeUnknown))
+        refused: Refused = {}
+        for call in calls.values():
+            refused |= call.refused_after(failed.get(call))
+        return refused
 
-        def attempt(login: Login, timeout_ms: int) -> Refused:
-            request = structs.InsertBlocksRequest(sessionId=login.session_id, blocks=blocks)
-            answer = login.client.call("insertBlocks", (request,), timeout_ms)
-            if not answer.refused:
-                check(answer.status)
-            refused: Refused = {}
-            for each in answer.refused:
-                error = error_of_status(each.status) or MalformedInput("rows were refused without a reason")
-                refused.update((rows[position], error) for position in decode_positions(each.rows))
-            errors = list(refused.values())
-            is_unknown = all(isinstance(error, OutcomeUnknown) for error in errors)
-            if len(errors) == len(rows) and (is_unknown or all(map(self._may_repeat, errors))):
-                raise errors[0]
-            return refused
 
-        return self._logins.failover_for(parts[0].block.devices[0]).run(attempt, repeatable=self._repeatable)
+class _BlockCall:
+    """The blocks for one node, through all attempts."""
 
-    def _may_repeat(self, error: RequestError) -> bool:
-        return had_no_effect(error) or (self._repeatable and isinstance(error, OutcomeUnknown))
+    def __init__(self, blocks: Sequence[NumberedBlock], *, repeatable: bool) -> None:
+        self._plans = [encode_plan(BlockPlan(ROOT, each.block)) for each in blocks]
+        self._rows = np.concatenate([each.rows for each in blocks])
+        self._repeatable = repeatable
+        self.refused: Refused | None = None
+        """By the last response that had a result for single rows."""
+
+    def attempt(self, login: Login, timeout_ms: int) -> None:
+        """Raises an error if all blocks should be sent again.
+
+        A repeatable call is also sent again if only some of its groups have failed. It goes whole, because the rows of
+        a device must keep their order.
+        """
+        request = structs.InsertBlocksRequest(sessionId=login.session_id, blocks=self._plans)
+        answer = login.client.call("insertBlocks", (request,), timeout_ms)
+        if not answer.refused:
+            check(answer.status)
+        refused: Refused = {}
+        for each in answer.refused:
+            error = error_of_status(each.status) or MalformedInput("rows were refused without a reason")
+            refused |= dict.fromkeys(self._rows[decode_positions(each.rows)].tolist(), error)
+        errors = list(refused.values())
+        again = [error for error in errors if _may_repeat(error, repeatable=self._repeatable)]
+        is_unknown = all(isinstance(error, OutcomeUnknown) for error in errors)
+        if len(errors) == len(self._rows) and (is_unknown or len(again) == len(errors)):
+            raise errors[0]
+        self.refused = refused
+        if again and self._repeatable:
+            raise again[0]
+
+    def refused_after(self, failure: RequestError | None) -> Refused:
+        """The rows that are not known to be written. `failure` is the error that has ended the attempts."""
+        if failure is None:
+            return self.refused or {}
+        if self.refused is None:
+            return dict.fromkeys(self._rows.tolist(), failure)
+        # A repetition may have written the rows on which the last response had no effect.
+        is_unknown = isinstance(failure, OutcomeUnknown)
+        return {row: failure if is_unknown and had_no_effect(error) else error for row, error in self.refused.items()}
+
+
+def _may_repeat(error: RequestError, *, repeatable: bool) -> bool:
+    return had_no_effect(error) or (repeatable and isinstance(error, OutcomeUnknown))
 
 
 def check_all_written(refused: Refused, count: int) -> None:

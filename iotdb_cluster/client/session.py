@@ -79,8 +79,9 @@ class Session:
       safe if nobody else writes to the same series: the retry could overwrite a newer value with the old one.
     - `time_zone` is the zone of times without an offset, and of times in Arrow tables and DataFrames. The default is
       the zone of this machine.
-    - `direct`: send the rows and tablets of a device to the leader of its group, if its address is among `nodes`. No
-      node has to forward them then. Without it, all calls go to one node.
+    - `direct`: send rows to the leaders of their data groups, so that no node has to forward them. A large table is
+      divided, and its leaders are called in parallel. Leaders need not be among `nodes`; these take the rows of one
+      that cannot be reached. Without `direct`, all calls go to one node.
     - `dialect` of SQL: `"current"`, that of Apache IoTDB 2, or `"2020"`. `todays_sql=True` means `dialect="current"`.
       Without either, the variable `IOTDB_DIALECT` counts. Without that, the 2020 dialect applies, and `warning` says
       if a statement would mean something else in the current one. docs/compatibility.md lists the differences.
@@ -115,7 +116,7 @@ class Session:
         if tls is not None:
             mode = "require" if tls else "off"
         self._account.tls = tls_for(addresses[0], mode, ca_file, cert_file, key_file) if addresses else None
-        self._logins = Logins(addresses, self._account, timeout_ms, direct=direct and len(addresses) > 1)
+        self._logins = Logins(addresses, self._account, timeout_ms, direct=direct)
         self._rows = RowCalls(self._logins, repeatable=repeatable)
         self.warning: str | None = None
         """The warnings of the node, if any, about the last statement or batch: a line for each."""

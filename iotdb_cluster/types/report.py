@@ -332,12 +332,18 @@ class Report:
         """The days until the certificate of the node expires; None without TLS."""
         return next((each.value for each in self.samples if each.name == CERTIFICATE_DAYS), None)
 
-    def header_of(self, device: str) -> NodeId | None:
-        """The header of the data group of a device; None if it is in no database."""
+    def database_of(self, device: str) -> str | None:
         path = device
         while path and path not in self.storage_groups:
             path = path.rpartition(".")[0]
-        return self.buckets[path][bucket_of(device)] if path in self.buckets else self.storage_groups.get(path)
+        return path or None
+
+    def header_of(self, device: str) -> NodeId | None:
+        """The header of the data group of a device; None if it is in no database."""
+        path = self.database_of(device)
+        if path is None:
+            return None
+        return self.buckets[path][bucket_of(device)] if path in self.buckets else self.storage_groups[path]
 
     def bytes_on(self, node: NodeId) -> int:
         return sum(size for header, size in self.group_bytes.items() if node in self.group_members.get(header, ()))
