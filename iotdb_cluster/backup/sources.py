@@ -61,7 +61,7 @@ class ClusterCalls:
         self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False)
         others = map(parse_address, self.call("backupCatalog").nodes)
         self.close()
-        self.logins = Logins(list(dict.fromkeys([*addresses, *others])), account, CALL_TIMEOUT_MS, direct=False)
+        self.logins = Logins(list(dict.fromkeys([*addresses, *others])), account, CALL_TIMEOUT_MS, direct=True)
 
     def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
         def attempt(login: Login, left_ms: int) -> Any:
