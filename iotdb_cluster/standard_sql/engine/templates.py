@@ -10,8 +10,6 @@ from sqlglot import exp
 UNPARSED = "unparsed__"
 """The parser puts this before the names of some functions, so that sqlglot leaves their arguments as they are."""
 
-_ARGUMENTS = "arguments__"
-
 _READ_FIRST = {"with_": 0, "from_": 1, "this": 2, "joins": 3, "expressions": 4}
 """The parts of a query that define names come before those that use them."""
 
@@ -31,17 +29,19 @@ def filled(template: str, *arguments: exp.Expr) -> exp.Expr:
 def evaluated_once(template: str, **arguments: exp.Expr) -> exp.Expr:
     """An expression in DuckDB's dialect that may use its arguments many times, by their names.
 
-    Each argument is written only once. With copies, or with a macro, nested uses would grow exponentially.
+    Each argument is computed only once, so one such as `random()` has the same value in all its places.
     """
+    parameters = {name: exp.to_identifier(f"<{name}>", quoted=True) for name in arguments}
 
-    def field(node: exp.Expr) -> exp.Expr:
-        is_argument = isinstance(node, exp.Column) and node.name in arguments
-        return call("struct_extract", exp.var(_ARGUMENTS), exp.Literal.string(node.name)) if is_argument else node
+    def parameter(node: exp.Expr) -> exp.Expr:
+        return parameters[node.name].copy() if isinstance(node, exp.Column) and node.name in parameters else node
 
-    body = exp.Lambda(this=_parsed(template).transform(field), expressions=[exp.to_identifier(_ARGUMENTS)], colon=True)
-    fields = [exp.PropertyEQ(this=exp.to_identifier(name), expression=value) for name, value in arguments.items()]
-    results = call("list_transform", call("list_value", call("struct_pack", *fields)), body)
-    return call("list_extract", results, exp.Literal.number(1))
+    return invoked(_parsed(template).transform(parameter), list(parameters.values()), list(arguments.values()))
+
+
+def invoked(body: exp.Expr, parameters: list[exp.Identifier], arguments: list[exp.Expr]) -> exp.Expr:
+    """The call of a lambda."""
+    return call("invoke", exp.Lambda(this=body, expressions=parameters, colon=True), *arguments)
 
 
 def call(name: str, *arguments: exp.Expr) -> exp.Expr:

@@ -15,7 +15,7 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.standard_sql.engine.parsing import nested_too_deeply
-from iotdb_cluster.standard_sql.engine.templates import call, column, function_name, to_sql
+from iotdb_cluster.standard_sql.engine.templates import column, function_name, invoked, to_sql
 
 COPIES_MAX_COUNT = 32
 _REFUSED_COUNT = 4_096
@@ -156,5 +156,4 @@ def _with_lambda(body: exp.Expr, operands: Sequence[Sequence[_Use]]) -> exp.Expr
     for parameter, uses in zip(parameters, operands, strict=True):
         for use in uses:
             use.operand.replace(parameter.copy())
-    function = exp.Lambda(this=body, expressions=parameters, colon=True)
-    return call("invoke", function, *(uses[0].operand for uses in operands))
+    return invoked(body, parameters, [uses[0].operand for uses in operands])
