@@ -38,8 +38,12 @@ class Pipes:
     outgoing: tuple[Pipe, ...] = ()
     incoming: tuple[IncomingPipe, ...] = ()
 
-    def __bool__(self) -> bool:
-        return bool(self.outgoing or self.incoming)
+    def __len__(self) -> int:
+        return len(self.outgoing) + len(self.incoming)
+
+    def has(self, name: str) -> bool:
+        """True if a pipe of either direction has this name."""
+        return self.find(name) is not None or any(pipe.name == name for pipe in self.incoming)
 
     def find(self, name: str) -> Pipe | None:
         return next((pipe for pipe in self.outgoing if pipe.name == name), None)

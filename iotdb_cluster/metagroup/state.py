@@ -344,6 +344,8 @@ class MetaState:
                 self.require(Feature.JOBS)
                 if identity and not self.accounts.has_user(user, identity):
                     raise MetadataRefused(f"the user {user} was dropped")
+                if change.status.kind == PIPE_JOB and not self.pipes.has(change.status.name):
+                    raise MetadataRefused(f"there is no pipe {change.status.name}")
                 return replace(self, jobs=self.jobs.after_report(change))
             case JobDropped(key):
                 return replace(self, jobs=self.jobs.without(key))
@@ -371,11 +373,14 @@ class MetaState:
             database = step.options.database if isinstance(step, PipeOpened) else step.pipe.target.path
             if database not in self.databases:
                 raise ChangeRunning(f"the database {database} was dropped meanwhile")
-        jobs = self.jobs
-        if isinstance(step, PipeDropped):
-            own = [job.key for job in jobs.jobs if (job.key.kind, job.key.name) == (PIPE_JOB, step.name)]
-            jobs = reduce(Jobs.without, own, jobs)
-        return replace(self, pipes=self.pipes.after(step), jobs=jobs)
+        return self._with_pipes(self.pipes.after(step))
+
+    def _with_pipes(self, pipes: Pipes) -> "MetaState":
+        """A pipe that is gone takes the jobs of its senders with it. Otherwise these would be missed for ever."""
+        if len(pipes) >= len(self.pipes):
+            return replace(self, pipes=pipes)
+        gone = [job.key for job in self.jobs.jobs if job.key.kind == PIPE_JOB and not pipes.has(job.key.name)]
+        return replace(self, pipes=pipes, jobs=reduce(Jobs.without, gone, self.jobs))
 
     def _after_addition(self, change: NodeAddition, roster: Roster) -> "MetaState":
         node, arrival = change
@@ -515,13 +520,12 @@ class MetaState:
     def without_database(self, path: str) -> "MetaState":
         """Remove a database or an unfinished restore, with all that belongs to it."""
         return replace(
-            self,
+            self._with_pipes(self.pipes.without(path)),
             databases=tuple(each for each in self.databases if each != path),
             generations=self.generations.without(path),
             ttls=self.ttls.without(path),
             backups=self.backups.with_restore(path, None),
             continuous_queries=self.continuous_queries.without(path),
-            pipes=self.pipes.without(path),
             placement=self.placement.without(path),
             tag_keys=self.tag_keys.without(path),
         )

@@ -124,9 +124,9 @@ def test_the_list_and_its_reports_survive_the_loss_of_the_leader(tmp_path):
     with running(new_nodes(tmp_path, 3)) as nodes:
         nodes = sorted(nodes, key=lambda node: node.group(None).role != "leader")
         with Session([node.client_address for node in nodes]) as session:
-            reporter = JobReporter(session, "pipe", "ulm", timeout_ms=20_000)
+            reporter = JobReporter(session, "copy", "ulm", timeout_ms=20_000)
             reporter.progress = 5
             assert reporter.report_now()
             nodes[0].stop()
-            JobReporter(session, "pipe", "ulm", timeout_ms=20_000).report_finish()
+            JobReporter(session, "copy", "ulm", timeout_ms=20_000).report_finish()
             assert [("FINISHED", True)] == [(job["State"], job["Progress"] is not None) for job in listed(session)]
