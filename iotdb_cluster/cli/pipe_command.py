@@ -105,13 +105,13 @@ def pipe(
             if verify:
                 _verify(edge, centre, options)
             else:
-                _send(edge, centre, PipeSender(edge, centre, options, once=once, may_adopt=adopt))
+                _send(centre, PipeSender(edge, centre, options, once=once, may_adopt=adopt))
         except RequestError as error:
             complain(error.message)
             sys.exit(REFUSED_STATUS if verify or isinstance(error, PipeRefused) else 1)
 
 
-def _send(edge: Side, centre: Side, sender: PipeSender) -> None:
+def _send(centre: Side, sender: PipeSender) -> None:
     def stop(*_: object) -> None:
         # A second signal ends the process at once.
         for number in (signal.SIGINT, signal.SIGTERM):
@@ -123,8 +123,6 @@ def _send(edge: Side, centre: Side, sender: PipeSender) -> None:
     try:
         sender.run()
     except _Stopped:
-        edge.drop()
-        centre.drop()
         sender.end("it was told to stop")
         sys.exit(1 if sender.once else 0)
     except RequestError as error:

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from hashlib import blake2b
+from itertools import accumulate, chain, pairwise
 
 import numpy as np
 
@@ -11,10 +12,12 @@ from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
 from iotdb_cluster.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.types.pipes import (
+    SCOPES_MAX,
     Database,
     ExpiredTimes,
     PipeSchema,
     Removal,
+    Scope,
     Sender,
     Tallies,
     Tally,
@@ -45,23 +48,34 @@ def read_sender(reader: PayloadReader) -> Sender:
 
 
 def encode_tally_request(request: TallyRequest) -> bytes:
-    numbers = i64(request.first) + i64(request.last) + i64(request.max_points) + bytes((request.by_series,))
-    devices = b"" if request.devices is None else compressed(encode_names(request.devices))
-    return encode_database(request.database) + numbers + devices
+    scopes = compressed(each(request.scopes, _encode_scope))
+    return encode_database(request.database) + scopes + bytes((request.by_series,)) + i64(request.max_points)
 
 
 def read_tally_request(reader: PayloadReader) -> TallyRequest:
-    database, first, last, max_points = read_database(reader), reader.i64(), reader.i64(), reader.i64()
-    by_series = reader.boolean()
-    devices = read_all(read_names, reader.what, read_compressed(reader)) if reader.left else None
-    return TallyRequest(database, first, last, devices, by_series, max_points)
+    database, scopes = read_database(reader), read_all(_read_scopes, reader.what, read_compressed(reader))
+    return TallyRequest(database, scopes, reader.boolean(), reader.i64())
+
+
+def _encode_scope(scope: Scope) -> bytes:
+    devices = b"\0" if scope.devices is None else b"\1" + encode_names(scope.devices)
+    return i64(scope.first) + i64(scope.last) + devices
+
+
+def _read_scopes(reader: PayloadReader) -> tuple[Scope, ...]:
+    if not 0 < (count := reader.i32()) <= SCOPES_MAX:
+        raise MalformedInput(f"{reader.what} has {count} scopes, but 1 to {SCOPES_MAX} are allowed")
+    return tuple(
+        [Scope(reader.i64(), reader.i64(), read_names(reader) if reader.boolean() else None) for _ in range(count)]
+    )
 
 
 def encode_tallies(found: Tallies) -> bytes:
     head = bytes((found.is_complete,)) + _encode_expired(found.deleted) + _encode_expired(found.refused)
-    if not found.tallies:
+    head += each([len(own) for own in found.by_scope], i32)
+    if not any(found.by_scope):
         return head
-    devices, names, points, checksums, firsts, lasts = zip(*found.tallies, strict=True)
+    devices, names, points, checksums, firsts, lasts = zip(*chain(*found.by_scope), strict=True)
     numbers = pack(np.array(numbers, np.int64) for numbers in (points, firsts, lasts))
     keys = compressed(encode_names(devices) + encode_names(names))
     return head + keys + np.array(checksums, _CHECKSUM).tobytes() + blob(numbers)
@@ -69,16 +83,23 @@ def encode_tallies(found: Tallies) -> bytes:
 
 def read_tallies(reader: PayloadReader) -> Tallies:
     is_complete, deleted, refused = reader.boolean(), _read_expired(reader), _read_expired(reader)
-    if not reader.left:
-        return Tallies((), is_complete, deleted, refused)
+    counts = reader.each(reader.i32, 4)
+    if min(counts, default=-1) < 0:
+        raise MalformedInput(f"{reader.what} lack a scope, or have a negative count")
+    tallies = _read_tally_list(reader, sum(counts)) if any(counts) else ()
+    by_scope = tuple([tallies[low:high] for low, high in pairwise(accumulate(counts, initial=0))])
+    return Tallies(by_scope, is_complete, deleted, refused)
+
+
+def _read_tally_list(reader: PayloadReader, count: int) -> tuple[Tally, ...]:
     keys = PayloadReader(read_compressed(reader), reader.what)
     devices, names = read_names(keys), read_names(keys)
-    if len(devices) != len(names):
-        raise MalformedInput(f"tallies of {len(devices)} devices and {len(names)} measurements")
-    checksums = np.frombuffer(reader.take(_CHECKSUM.itemsize * len(devices)), _CHECKSUM).tolist()
+    if not count == len(devices) == len(names):
+        raise MalformedInput(f"{count} tallies have {len(devices)} devices and {len(names)} measurements")
+    checksums = np.frombuffer(reader.take(_CHECKSUM.itemsize * count), _CHECKSUM).tolist()
     arrays = PackedArrays(reader.blob(), 3)
-    points, firsts, lasts = (arrays.unpack(place, len(devices)).tolist() for place in range(3))
-    return Tallies(tuple(map(Tally, devices, names, points, checksums, firsts, lasts)), is_complete, deleted, refused)
+    points, firsts, lasts = (arrays.unpack(place, count).tolist() for place in range(3))
+    return tuple(map(Tally, devices, names, points, checksums, firsts, lasts))
 
 
 def _encode_expired(times: ExpiredTimes) -> bytes:

@@ -1,6 +1,6 @@
 """The order in which a sender works on its times, and what it has finished but not yet told the edge."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
@@ -21,7 +21,8 @@ class Work(Enum):
 
 class Task(NamedTuple):
     work: Work
-    span: Span
+    spans: Sequence[Span]
+    """In the order of their urgency."""
     is_fresh: bool = False
 
 
@@ -38,10 +39,9 @@ class Finished:
         return len(self.sent) + len(self.checked) + len(self.without_surplus) + len(self.losses)
 
     def add(self, work: Work, outcome: Outcome) -> None:
-        if outcome.has_no_surplus:
-            self.without_surplus.append(outcome.done)
+        self.without_surplus += outcome.without_surplus
         if work is not Work.SWEEP:
-            (self.checked if work is Work.CHECK else self.sent).append(outcome.done)
+            (self.checked if work is Work.CHECK else self.sent).extend(outcome.done)
             # A sweep would list a loss again after the user has cleared it.
             self.losses += outcome.losses
 
@@ -49,17 +49,17 @@ class Finished:
 def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[Span], near: int) -> Task | None:
     """The `fresh` times come first, so that the centre is current while a backlog drains. Then the oldest follow.
 
-    Times that are `near` each other are handled together, because each piece costs two round trips.
+    Times that are `near` each other become one span, because each span costs a count on both sides.
     """
     if writes := _together(subtracted(fresh, finished.sent), near):
-        return Task(Work.CHANGES, writes[-1], is_fresh=True)
+        return Task(Work.CHANGES, writes[::-1], is_fresh=True)
     changes = subtracted(pipe.changes.taken, finished.sent)
     if deletes := [span for span in changes if span.deleted]:
-        return Task(Work.DELETE, deletes[0])
+        return Task(Work.DELETE, deletes)
     if writes := _together(changes, near):
-        return Task(Work.CHANGES, writes[0])
+        return Task(Work.CHANGES, writes)
     if checks := _together(subtracted(pipe.checks.taken, finished.checked), near):
-        return Task(Work.CHECK, checks[0])
+        return Task(Work.CHECK, checks)
     return None
 
 

@@ -2,10 +2,10 @@
 
 The tallies of whole devices come first, because they are few and nearly always equal. For a device that differs, those
 of its series follow. Times in which a series still differs are halved, until so few points are left that they can be
-sent, or read from the centre.
+sent, or read from the centre. Each call to the centre asks about many such ranges, because a round trip may be long.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from enum import Enum
 from typing import NamedTuple
 
@@ -14,16 +14,15 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.columns.values import TIME, Times
-from iotdb_cluster.pipe.pieces import Piece
+from iotdb_cluster.pipe.pieces import Piece, Selection
 from iotdb_cluster.pipe.side import Side, TallyTable, times_of
-from iotdb_cluster.types.pipes import Tally
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.pipes import SCOPES_MAX, Scope, Tally
 
 READ_MAX_POINTS = 1_000
 """Series that differ are read from the centre once they have at most so many points on both sides together."""
 
 SeriesKey = tuple[str, str]
-IsCompared = Callable[[str, str], bool]
-"""Tells by device and measurement whether a series matters."""
 
 
 class Kind(Enum):
@@ -49,29 +48,65 @@ class Difference(NamedTuple):
     def of(cls, kind: Kind, tally: Tally) -> "Difference":
         return cls(kind, tally.device, tally.name, tally.first, tally.last, tally.points)
 
+    @property
+    def span(self) -> Span:
+        return Span(self.first, self.last)
+
+
+class _Doubt(NamedTuple):
+    """Times in which some of the selected series may differ."""
+
+    first: int
+    last: int
+    selection: Selection
+
+    @property
+    def scope(self) -> Scope:
+        return Scope(self.first, self.last, self.selection.devices)
+
 
 class Comparison:
-    """Compares one piece. `with_surplus` also looks for points that only the centre has.
+    """Compares pieces. `with_surplus` also looks for points that only the centre has.
 
     With `unequal_points`, the comparison is not exact: it ends at series or devices with at most so many points at the
     edge, because sending them costs less than a closer look.
     """
 
-    def __init__(
-        self, edge: Side, centre: Side, is_compared: IsCompared, *, with_surplus: bool, unequal_points: int = 0
-    ) -> None:
+    def __init__(self, edge: Side, centre: Side, *, with_surplus: bool, unequal_points: int = 0) -> None:
         self._edge = edge
         self._centre = centre
-        self._is_compared = is_compared
         self._with_surplus = with_surplus
         self._unequal_points = unequal_points
         self.may_have_surplus = False
         """True once the centre has shown points of a device whose tallies differ."""
 
-    def differences(self, piece: Piece) -> Iterator[list[Difference]]:
+    def differences(self, pieces: Sequence[Piece]) -> Iterator[list[Difference]]:
         """The differences in batches. Those of a batch concern only whole devices, or only series."""
-        first, last = self._compared_times(piece)
-        at_centre = self._centre.tallies(first, last, piece.devices)
+        scopes = [Scope(*self._compared_times(piece), piece.selection.devices) for piece in pieces]
+        doubts: list[_Doubt] = []
+        for piece, scope, at_centre in zip(pieces, scopes, self._centre.tallies(scopes), strict=True):
+            doubts += yield from self._by_devices(piece, scope, at_centre)
+        while doubts:
+            asked, doubts = doubts[:SCOPES_MAX], doubts[SCOPES_MAX:]
+            # The edge is read last. So a point that it lacks was deleted after the centre had got it.
+            scopes = [doubt.scope for doubt in asked]
+            tables = [side.tallies(scopes, by_series=True) for side in (self._centre, self._edge)]
+            for doubt, at_centre, at_edge in zip(asked, *tables, strict=True):
+                doubts[:0] = yield from self._by_series(doubt, at_edge, at_centre)
+
+    def _compared_times(self, piece: Piece) -> tuple[int, int]:
+        """The centre may have years that have expired at the edge. It should not count them for nothing."""
+        first, last, _ = piece.span
+        begin, end = times_of(list(piece.tallies.values())) if piece.tallies else (last + 1, last)
+        if not self._with_surplus:
+            return begin, end
+        deleted = self._edge.deleted
+        return (max(first, min(begin, deleted.earliest + 1)) if deleted.rules else first), last
+
+    def _by_devices(
+        self, piece: Piece, scope: Scope, at_centre: TallyTable
+    ) -> Generator[list[Difference], None, list[_Doubt]]:
+        """Yields the differences that need no closer look, and returns the rest."""
         missing, surplus, mixed = _sorted_out(piece.tallies, at_centre, piece.tallies.keys() | at_centre.keys())
         self.may_have_surplus |= bool(surplus or mixed)
         is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
@@ -81,40 +116,31 @@ class Comparison:
             yield found
         doubtful = [mine.device for mine, _ in mixed if not is_small]
         doubtful += [tally.device for tally in surplus if self._with_surplus]
-        if doubtful:
-            yield from self._narrowed(sorted(doubtful), self._is_compared, first, last)
+        selection = piece.selection._replace(devices=tuple(sorted(doubtful)))
+        return [_Doubt(scope.first, scope.last, selection)] if doubtful else []
 
-    def _compared_times(self, piece: Piece) -> tuple[int, int]:
-        """The centre may have years that have expired at the edge. It should not count them for nothing."""
-        begin, end = times_of(list(piece.tallies.values())) if piece.tallies else (piece.last + 1, piece.last)
-        if not self._with_surplus:
-            return begin, end
-        deleted = self._edge.deleted
-        return (max(piece.first, min(begin, deleted.earliest + 1)) if deleted.rules else piece.first), piece.last
-
-    def _narrowed(
-        self, devices: Sequence[str], is_compared: IsCompared, first: int, last: int
-    ) -> Iterator[list[Difference]]:
-        at_centre = self._centre.tallies(first, last, devices, by_series=True)
-        at_edge = self._edge.tallies(first, last, devices, by_series=True)
-        keys = [key for key in at_edge.keys() | at_centre.keys() if is_compared(*key)]
+    def _by_series(
+        self, doubt: _Doubt, at_edge: TallyTable, at_centre: TallyTable
+    ) -> Generator[list[Difference], None, list[_Doubt]]:
+        """As `_by_devices`."""
+        keys = [key for key in at_edge.keys() | at_centre.keys() if doubt.selection.includes(*key)]
         missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
         found = [Difference.of(Kind.MISSING, tally) for tally in missing]
         found += [Difference.of(Kind.SURPLUS, tally) for tally in surplus]
-        if not mixed:
-            yield self._wanted(found)
-            return
-        begin, end = times_of([tally for pair in mixed for tally in pair])
-        unequal = {mine.key for mine, _ in mixed}
-        if self._unequal_points and (begin == end or sum(mine.points for mine, _ in mixed) <= self._unequal_points):
-            yield self._wanted(found + [Difference.of(Kind.UNEQUAL, mine) for mine, _ in mixed])
-        elif begin == end or sum(tally.points for pair in mixed for tally in pair) <= READ_MAX_POINTS:
-            yield self._wanted(found + self._by_points(unequal, begin, end))
-        else:
-            yield self._wanted(found)
-            devices, middle = sorted({device for device, _ in unequal}), (begin + end) // 2
-            for low, high in ((begin, middle), (middle + 1, end)):
-                yield from self._narrowed(devices, lambda *key: key in unequal, low, high)
+        halves: list[_Doubt] = []
+        if mixed:
+            begin, end = times_of([tally for pair in mixed for tally in pair])
+            unequal, points = {mine.key for mine, _ in mixed}, sum(mine.points for mine, _ in mixed)
+            if self._unequal_points and (begin == end or points <= self._unequal_points):
+                found += [Difference.of(Kind.UNEQUAL, mine) for mine, _ in mixed]
+            elif begin == end or points + sum(theirs.points for _, theirs in mixed) <= READ_MAX_POINTS:
+                found += self._by_points(unequal, begin, end)
+            else:
+                selection = Selection(tuple(sorted({device for device, _ in unequal})), lambda *key: key in unequal)
+                middle = (begin + end) // 2
+                halves = [_Doubt(begin, middle, selection), _Doubt(middle + 1, end, selection)]
+        yield self._wanted(found)
+        return halves
 
     def _wanted(self, found: Iterable[Difference]) -> list[Difference]:
         """A surplus counts only after the edge's expiry, as the edge has told it after reading its points."""

@@ -102,6 +102,8 @@ class SchemaCopy:
     carried: Carried = field(default_factory=dict)
     left_out: list[str] = field(default_factory=list)
     """A sentence for each series whose points the centre cannot take."""
+    foreign_devices: tuple[str, ...] = ()
+    """The devices that have a series at the centre that is not carried."""
     _at_edge: PipeSchema = field(default_factory=PipeSchema)
     _at_centre: PipeSchema | None = None
     _version: int | None = None
@@ -144,6 +146,8 @@ class SchemaCopy:
         differences = device_differences(self._at_edge, centre)
         self.carried = {device: difference.carried for device, difference in differences.items()}
         self.left_out = sorted(self._left_out(differences))
+        foreign = (device for device, own in centre.devices.items() if len(own) > len(self.carried.get(device, ())))
+        self.foreign_devices = tuple(sorted(foreign))
 
     def _wanted(self, centre: PipeSchema) -> PipeSchema:
         devices: dict[str, Measurements] = {}

@@ -26,14 +26,15 @@ from iotdb_cluster.metagroup.pipe_steps import (
     Turn,
 )
 from iotdb_cluster.pipe.agenda import Finished, Task, Work, next_task
-from iotdb_cluster.pipe.copier import Copier, Counts, Outcome
+from iotdb_cluster.pipe.copier import Copier, Outcome
 from iotdb_cluster.pipe.linking import linking_of
+from iotdb_cluster.pipe.outbox import Counts
 from iotdb_cluster.pipe.schemas import SchemaCopy
 from iotdb_cluster.pipe.side import Side, check_precisions
 from iotdb_cluster.pipe.sweep import DailySweep
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, subtracted
 from iotdb_cluster.types.jobs import safe_text
-from iotdb_cluster.types.pipes import PIPE_JOB, PipeRefused
+from iotdb_cluster.types.pipes import PIPE_JOB, PipeRefused, Scope
 
 log = structlog.get_logger()
 
@@ -122,22 +123,41 @@ class PipeSender:
         """Release the lease, and tell both sides why the sender ends. None means that its work is done."""
         if self._view is None:
             return
+        jobs = self._reachable_jobs()
+        if reason is not None:
+            # A signal may have interrupted a call, whose answer would come next.
+            self._edge.drop()
+            self._centre.drop()
         with suppress(RequestError):  # The lease ends by itself, and unrecorded pieces are compared again.
+            self._release()
+        for job in jobs if self._has_lease else ():
+            if reason is None:
+                job.report_finish()
+            else:
+                job.report_stop(reason)
+
+    def _release(self) -> None:
+        try:
             self._advance(releases=True)
-            for job in self._reachable_jobs():
-                if reason is None:
-                    job.report_finish()
-                else:
-                    job.report_stop(reason)
+        except RequestError as error:
+            if error.code != ChangeRunning.code:
+                raise
+            # An interrupted step has taken effect, or another sender has the lease.
+            self._open()
+            self._advance(releases=True)
 
     # -- both sides agree on where they are ----------------------------------------------------------------------------
 
-    def _connect(self) -> None:
-        self._has_lease = self._is_linked = False
+    def _open(self) -> None:
+        self._has_lease = False
         self._finished, self._fresh = Finished(), []
         # A sender that finds its pipe dropped must not bring it back.
         self._step(PipeOpened(self._options, self._holder, may_create=self._view is None))
         self._has_lease = True
+
+    def _connect(self) -> None:
+        self._is_linked = False
+        self._open()
         centre = self._centre.view(self._options.name, creates=True)
         check_precisions(self._edge, self._centre)
         linking = linking_of(self.pipe, self._edge.database, centre, may_adopt=self._may_adopt)
@@ -148,7 +168,7 @@ class PipeSender:
         self._copier.holder = self._random_bytes(8)
         self._checkpoint(centre.incoming, Linking.DOUBTS)
         self._is_linked, self._may_adopt = True, False
-        if self.pipe.link.kept == (ALL_TIMES,) and not self._centre.count(*ALL_TIMES[:2], max_points=1).tallies:
+        if self.pipe.link.kept == (ALL_TIMES,) and not self._centre.count(Scope(*ALL_TIMES[:2]), 1)[0]:
             self._finished.without_surplus.append(ALL_TIMES)
         self._schemas.forget()
 
@@ -228,7 +248,7 @@ class PipeSender:
             outcome = self._carry_out(task)
             self._finished.add(task.work, outcome)
             has_done_backlog |= not task.is_fresh
-            if outcome.done.last < task.span.last:
+            if outcome.done != list(task.spans):
                 self._log_progress(task, outcome)
             self._keep_alive()
             self._checkpoint_if_due()
@@ -239,17 +259,18 @@ class PipeSender:
         task = next_task(self.pipe, self._finished, self._fresh if with_fresh else (), NEAR_MS * precision.per_ms)
         if task is None and self._sweep is None and DailySweep.is_due(self.pipe, self._view.now_ms):
             self._sweep = DailySweep(self.pipe, self._view.now_ms, precision)
+            self._schemas.forget()  # Somebody may have changed a tag at the centre.
         if task is None and self._sweep is not None and self._sweep.span is not None:
-            return Task(Work.SWEEP, self._sweep.span)
+            return Task(Work.SWEEP, [self._sweep.span])
         return task
 
     def _carry_out(self, task: Task) -> Outcome:
         if task.work is Work.CHANGES:
-            return self._copier.copy_changes(task.span)
+            return self._copier.copy_changes(task.spans)
         if task.work is Work.DELETE:
             carries = self._options.carries_deletes
-            return self._copier.carry_delete(task.span, self.pipe.link) if carries else Outcome(task.span, 0)
-        before, outcome = self.counts.points, self._copier.check(task.span, self.pipe.link)
+            return self._copier.carry_deletes(task.spans, self.pipe.link) if carries else Outcome([*task.spans])
+        before, outcome = self.counts.points, self._copier.check(task.spans, self.pipe.link)
         if task.work is Work.SWEEP and self._sweep is not None:
             if self.counts.points > before:
                 log.info("pipe_sent_again", name=self._options.name, points=self.counts.points - before)
@@ -300,12 +321,15 @@ class PipeSender:
             job.report_if_due()
 
     def _reachable_jobs(self) -> list[JobReporter]:
-        """A report over a dead link would hold the sender up. The centre notices the silence."""
+        """A report over a dead link would hold the sender up. The centre notices the silence.
+
+        Before its first checkpoint, a sender may be a second source, whose report would replace that of the first.
+        """
         delivered_ms = self.pipe.delivered_ms
         for job in self._jobs:
             job.counts = {**asdict(self.counts), "link_bytes": self._centre.pace.link_bytes}
             job.progress = delivered_ms * self._edge.precision.per_ms if delivered_ms else None
-        return self._jobs if self._centre.is_connected else self._jobs[:1]
+        return self._jobs if self._centre.is_connected and self._record is not None else self._jobs[:1]
 
     def _note_working(self) -> None:
         if self._failure:
@@ -333,6 +357,6 @@ class PipeSender:
     def _log_progress(self, task: Task, outcome: Outcome) -> None:
         if task.work is not Work.SWEEP and self._timer.now_s() >= self._logged_at_s + PROGRESS_S:
             self._logged_at_s = self._timer.now_s()
-            reached = time_text(outcome.done.last, UTC, self._edge.precision)
+            reached = time_text(outcome.done[-1].last, UTC, self._edge.precision)
             sent = {"points": self.counts.points, "link_kb": self._centre.pace.link_bytes // 1_000}
             log.info("pipe_catches_up", name=self._options.name, reached=reached, **sent)

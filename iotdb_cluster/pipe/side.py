@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from itertools import accumulate
 from typing import Any
 
 import numpy as np
@@ -21,12 +22,13 @@ from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
-    TALLY_MAX_POINTS,
+    SCOPES_MAX,
     Database,
     ExpiredTimes,
     PipeRefused,
     PipeSchema,
     Removal,
+    Scope,
     Sender,
     Tallies,
     Tally,
@@ -38,6 +40,7 @@ TIMEOUT_MS, LONGEST_TIMEOUT_MS = 30_000, 960_000
 _CALL_BYTES = 200
 """About what the frames, the names and the headers of TCP add to a call and its answer."""
 _CELL_BYTES = 9
+_DEVICES_OF_CALL = 20_000
 
 TallyTable = dict[tuple[str, str], Tally]
 """By device and measurement."""
@@ -47,6 +50,7 @@ class Side(Session):
     """A session for one database. Paths are relative to it. Errors begin with `label`, such as "at the edge".
 
     `view` or `step` must come first. No call is repeated after an unknown outcome: the sender starts anew instead.
+    Only a caller that changes nothing may set `only_reads`, and then each call is.
     """
 
     def __init__(
@@ -60,6 +64,7 @@ class Side(Session):
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
         """Both are those of the last `Tallies`."""
+        self.only_reads = False
         self.login_count = 0
         self._login: Login | None = None
         self._timeouts_ms: dict[str, int] = {}
@@ -86,43 +91,31 @@ class Side(Session):
         body = self._ask("pipeSchema", codec.encode_database(self.database), codec.schema_digest(expected))
         return codec.read_schema(PayloadReader(body, "schema")) if body else expected
 
-    def count(
-        self,
-        first: int,
-        last: int,
-        devices: Sequence[str] | None = None,
-        *,
-        by_series: bool = False,
-        max_points: int = TALLY_MAX_POINTS,
-    ) -> Tallies:
-        """The tallies of some times, unless these have too many points."""
-        chosen = None if devices is None else tuple(devices)
-        request = codec.encode_tally_request(TallyRequest(self.database, first, last, chosen, by_series, max_points))
-        found = read_all(codec.read_tallies, "tallies", self._ask("pipeTallies", request))
-        self.deleted, self.refused = found.deleted, found.refused
-        return found
+    def count(self, scope: Scope, max_points: int) -> tuple[tuple[Tally, ...], bool]:
+        """The tallies of whole devices, and whether they are complete. They are not if there are too many points."""
+        found = self._count(TallyRequest(self.database, (scope,), max_points=max_points))
+        return found.by_scope[0], found.is_complete
 
-    def tallies(
-        self, first: int, last: int, devices: Sequence[str] | None = None, *, by_series: bool = False
-    ) -> TallyTable:
-        """The tallies of some times, in as many calls as that takes."""
-        total, ranges = TallyTable(), [(first, last)]
-        while ranges:
-            low, high = ranges.pop()
-            if low > high:
-                continue
-            found = self.count(low, high, devices, by_series=by_series)
+    def tallies(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[TallyTable]:
+        """The tallies of each scope, in as few calls as possible."""
+        totals, waiting = [TallyTable() for _ in scopes], list(enumerate(scopes))
+        while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
+            asked = _first_scopes([scope for _, scope in waiting])
+            found = self._count(TallyRequest(self.database, asked, by_series))
             if found.is_complete:
-                add_tallies(total, found.tallies)
+                for (place, _), tallies in zip(waiting, found.by_scope, strict=False):
+                    add_tallies(totals[place], tallies)
+                del waiting[: len(found.by_scope)]
                 continue
-            begin, end = times_of(found.tallies)
+            (place, (low, high, devices)), (begin, end) = waiting[0], times_of(found.by_scope[0])
             middle = min((begin + end) // 2, high - 1)
-            ranges += [(low, begin - 1), (begin, middle), (middle + 1, high)]
-        return total
+            parts = (low, begin - 1), (begin, middle), (middle + 1, high)
+            waiting[:1] = [(place, Scope(first, last, devices)) for first, last in parts]
+        return totals
 
     def confirm(self) -> None:
         """Raise an error if the database is gone, or the user may not read it. Also renews the expired times."""
-        self.count(0, -1)
+        self.count(Scope(0, -1), 1)
 
     def rows(
         self, devices: Sequence[str], first: int, last: int, names: Sequence[str] | None = None
@@ -150,6 +143,11 @@ class Side(Session):
 
     # -- inside --------------------------------------------------------------------------------------------------------
 
+    def _count(self, request: TallyRequest) -> Tallies:
+        found = read_all(codec.read_tallies, "tallies", self._ask("pipeTallies", codec.encode_tally_request(request)))
+        self.deleted, self.refused = found.deleted, found.refused
+        return found
+
     def _sender(self, holder: bytes) -> bytes:
         return codec.encode_sender(Sender(self.database, holder))
 
@@ -175,7 +173,7 @@ class Side(Session):
         timeout_ms, begun_s = self._timeouts_ms.get(method, TIMEOUT_MS), self.pace.timer.now_s()
         try:
             with self._labelled():
-                body = self._logins.failover_for().run(attempt, repeatable=False, timeout_ms=timeout_ms)
+                body = self._logins.failover_for().run(attempt, repeatable=self.only_reads, timeout_ms=timeout_ms)
         except OutcomeUnknown:
             # A dead link should be noticed soon, but a large schema may need minutes on a slow one.
             if 1_000 * (self.pace.timer.now_s() - begun_s) > timeout_ms / 2:
@@ -202,6 +200,12 @@ def check_precisions(edge: Side, centre: Side) -> None:
             f"the edge counts time in {edge.precision.value}, and the centre in {centre.precision.value}. A pipe needs "
             "the same timestamp_precision on both sides: copy the points with export and import instead"
         )
+
+
+def _first_scopes(scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+    """As many as fit into a request, but at least one."""
+    named = accumulate(len(scope.devices or ()) for scope in scopes[:SCOPES_MAX])
+    return tuple(scopes[: max(1, sum(count <= _DEVICES_OF_CALL for count in named))])
 
 
 def add_tallies(total: TallyTable, more: Sequence[Tally]) -> None:

@@ -33,7 +33,7 @@ class DailySweep:
         return Sweep(LEAST_TIME if has_reached_border else self._older.first, self._now_ms)
 
     def after(self, outcome: Outcome) -> None:
-        last = outcome.done.last
+        last = outcome.done[-1].last
         if last >= self._border:
             self._points_left += 2 * outcome.points
             if last < GREATEST_TIME:

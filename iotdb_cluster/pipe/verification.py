@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
 
-from iotdb_cluster.controllers.retention.query_reports import time_text
+from iotdb_cluster.controllers.retention.pipe_reports import exact_time_text
 from iotdb_cluster.pipe.comparison import Comparison, Difference, Kind
-from iotdb_cluster.pipe.pieces import Pieces
+from iotdb_cluster.pipe.pieces import Pieces, Selection
 from iotdb_cluster.pipe.schemas import device_differences, series_text, unfit_text
 from iotdb_cluster.pipe.side import Side, check_precisions
 from iotdb_cluster.sql.names import current_path_text
@@ -56,6 +56,7 @@ class Verification:
 
     def run(self) -> Verdict:
         for side in (self._edge, self._centre):
+            side.only_reads = True
             side.view(self._name)
         check_precisions(self._edge, self._centre)
         of_schema, of_points = self._compare_schemas(), self._compare([ALL_TIMES], None)
@@ -63,7 +64,7 @@ class Verification:
         if (of_schema or of_points) and self._wait_for_sender():
             of_schema = sorted(set(of_schema) & set(self._compare_schemas()))
             spans = joined(span for finding in of_points.values() for span in finding.spans)
-            of_points = self._compare(spans, sorted({device for device, _ in of_points}))
+            of_points = self._compare(spans, tuple(sorted({device for device, _ in of_points})))
         return Verdict(points, [*of_schema, *(self._sentence(*key, of_points[key]) for key in of_points)])
 
     def _compare_schemas(self) -> list[str]:
@@ -84,7 +85,7 @@ class Verification:
                 found += [f"{series_text(database, device, one.name)} is only at the centre" for one in each.missing]
         return sorted(found)
 
-    def _compare(self, spans: Sequence[Span], devices: Sequence[str] | None) -> dict[tuple[str, Kind], _Finding]:
+    def _compare(self, spans: Sequence[Span], devices: tuple[str, ...] | None) -> dict[tuple[str, Kind], _Finding]:
         findings: dict[tuple[str, Kind], _Finding] = {}
         for batch in self._differences(spans, devices):
             by_key: dict[tuple[str, Kind], list[Difference]] = {}
@@ -93,7 +94,7 @@ class Verification:
             for key, own in by_key.items():
                 finding = findings.setdefault(key, _Finding())
                 finding.points += sum(each.points for each in own)
-                finding.spans = joined([*finding.spans, *(Span(each.first, each.last) for each in own)])
+                finding.spans = joined([*finding.spans, *(each.span for each in own)])
         # Points have expired at the centre meanwhile, or were too old for it.
         self._centre.confirm()
         for (device, _), finding in findings.items():
@@ -102,20 +103,16 @@ class Verification:
             finding.spans = tuple(span._replace(first=max(span.first, expired + 1)) for span in left)
         return {key: findings[key] for key in sorted(findings, key=str) if findings[key].spans}
 
-    def _differences(self, spans: Sequence[Span], devices: Sequence[str] | None) -> Iterator[list[Difference]]:
+    def _differences(self, spans: Sequence[Span], devices: tuple[str, ...] | None) -> Iterator[list[Difference]]:
         pieces, names = Pieces(self._edge), self._names
-        comparison = Comparison(
-            self._edge,
-            self._centre,
-            lambda device, name: name in names.get(device, ()),
-            with_surplus=self._with_surplus,
-        )
+        selection = Selection(devices, lambda device, name: name in names.get(device, ()))
+        comparison = Comparison(self._edge, self._centre, with_surplus=self._with_surplus)
         for first, last, _ in spans:
             while first <= last:
-                piece = pieces.first_of(Span(first, last), TALLY_MAX_POINTS // 2, devices)
-                yield from comparison.differences(piece)
-                self._points, first = self._points + piece.points, piece.last + 1
-                self._show(f"{self._points:,} points, up to {self._time_text(piece.last) or 'the end'}")
+                piece = pieces.first_of(Span(first, last), TALLY_MAX_POINTS // 2, selection)
+                yield from comparison.differences([piece])
+                self._points, first = self._points + piece.points, piece.span.last + 1
+                self._show(f"{self._points:,} points, up to {self._time_text(piece.span.last) or 'the end'}")
 
     def _wait_for_sender(self) -> bool:
         """True once a running sender has delivered all that the edge has now."""
@@ -139,4 +136,4 @@ class Verification:
         return f"{path}: {counted(finding.points, 'point')} {_WORDS[kind]}, {times}"
 
     def _time_text(self, time: int) -> str | None:
-        return time_text(time, UTC, self._edge.precision)
+        return exact_time_text(time, UTC, self._edge.precision)

@@ -21,6 +21,7 @@ PIPE_JOB = "pipe"
 
 TALLY_MAX_POINTS = 4_000_000
 """A node counts at most about so many points for one call. That takes less than a second."""
+SCOPES_MAX = 64
 
 WHOLE_DEVICE = ""
 
@@ -65,16 +66,22 @@ class Tally(NamedTuple):
         return Tally(self.device, self.name, self.points + other.points, checksum, first, last)
 
 
-class TallyRequest(NamedTuple):
-    """Asks for the tallies from `first` to `last`, both included. `devices` are None for all."""
+class Scope(NamedTuple):
+    """The points from `first` to `last`, both included. `devices` are None for all."""
 
-    database: Database
     first: int
     last: int
     devices: tuple[str, ...] | None = None
+
+
+class TallyRequest(NamedTuple):
+    """Asks for the tallies of each of some scopes."""
+
+    database: Database
+    scopes: tuple[Scope, ...]
     by_series: bool = False
     max_points: int = TALLY_MAX_POINTS
-    """It does not apply to a single time, which could not be divided."""
+    """For all scopes together. It does not apply to a single time, which could not be divided."""
 
 
 @dataclass(frozen=True)
@@ -97,9 +104,10 @@ class ExpiredTimes:
 
 
 class Tallies(NamedTuple):
-    tallies: tuple[Tally, ...]
+    by_scope: tuple[tuple[Tally, ...], ...]
+    """For the first scopes of a request, as many as fit into its `max_points`, but at least one."""
     is_complete: bool
-    """False if the times have more than `max_points`. The tallies then cover only some of them."""
+    """False if the first scope alone has more points. Its tallies then cover only some of them."""
     deleted: ExpiredTimes
     """How far expiry may ever have deleted points, including the time of the count."""
     refused: ExpiredTimes

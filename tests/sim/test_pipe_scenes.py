@@ -1,5 +1,7 @@
 """The rules of a pipe, each with a story and a planted bug that the story finds."""
 
+from itertools import cycle
+
 import pytest
 
 from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
@@ -152,6 +154,21 @@ def an_edge_is_replaced():
     assert {LossCause.VALUES_KEPT, LossCause.DELETE_NOT_CARRIED} == causes(sites)
 
 
+def a_replaced_edge_gets_its_series_only_later():
+    sites = begun()
+    sites.once(deletes=True)
+    at_centre, now = sites.centre.content(), sites.edge.now
+    sites.edge = Site(SOURCE, seed="new edge")
+    sites.edge.sql(f"CREATE DATABASE {SOURCE}")
+    sites.once(deletes=True, may_adopt=True)
+    sites.edge.put("press.bar", [now])
+    sites.once(deletes=True)
+    sites.edge.delete("press.bar", 0, now)
+    sites.once(deletes=True)
+    assert at_centre == sites.centre.content(), WRONG
+    assert {LossCause.DELETE_NOT_CARRIED} == causes(sites)
+
+
 def an_edge_goes_back_in_time():
     sites = begun()
     sites.once()
@@ -266,14 +283,15 @@ def finishes_waiting_times_too(self, done):
     )
 
 
-def repeats_the_delete(self, span, link):
+def repeats_the_deletes(self, spans, link):
     removals = [
         centre.Removal(device, name, span.first, span.last)
+        for span in spans
         for device, own in self._schemas.carried.items()
         for name, _ in own
     ]
     self._centre.remove(self.holder, removals)
-    return agenda.Outcome(span, 0)
+    return agenda.Outcome(list(spans))
 
 
 async def takes_any_holder(call, sender):
@@ -282,7 +300,7 @@ async def takes_any_holder(call, sender):
 
 def with_link(method, **changed):
     original = getattr(Copier, method)
-    return lambda self, span, link: original(self, span, link._replace(**changed))
+    return lambda self, spans, link: original(self, spans, link._replace(**changed))
 
 
 def taking_for(wrong, taken):
@@ -325,17 +343,21 @@ STORIES = [
         ),
     ),
     (a_low_disk_ends_the_wait, planting((Pipes, "after_expiry", lambda self, step, allowed_before: self))),
-    (many_deletes_are_joined, planting((Copier, "carry_delete", repeats_the_delete))),
-    (a_delete_reaches_into_expired_times, planting((Copier, "carry_delete", repeats_the_delete))),
+    (many_deletes_are_joined, planting((Copier, "carry_deletes", repeats_the_deletes))),
+    (a_delete_reaches_into_expired_times, planting((Copier, "carry_deletes", repeats_the_deletes))),
     (
         a_delete_reaches_into_expired_times,
         planting(
-            (Comparison, "_compared_times", lambda self, piece: (piece.first, piece.last)),
+            (Comparison, "_compared_times", lambda self, piece: piece.span[:2]),
             (Comparison, "_wanted", lambda self, found: list(found)),
         ),
     ),
     (an_edge_is_replaced, planting((Copier, "check", with_link("check", is_adopted=False)))),
-    (an_edge_is_replaced, planting((Copier, "carry_delete", with_link("carry_delete", kept=())))),
+    (an_edge_is_replaced, planting((Copier, "carry_deletes", with_link("carry_deletes", kept=())))),
+    (
+        a_replaced_edge_gets_its_series_only_later,
+        planting((Copier, "_times_of_foreign_series", lambda self, pieces: [])),
+    ),
     (an_edge_goes_back_in_time, planting((sender, "linking_of", taking_for(Linking.ADOPTS, Linking.DOUBTS)))),
     (a_centre_goes_back_in_time, planting((sender, "linking_of", taking_for(Linking.RESENDS, Linking.DOUBTS)))),
     (a_centre_goes_back_between_two_checkpoints, planting((pipes, "_linked", never_doubting(pipes._linked)))),
@@ -435,6 +457,102 @@ def test_points_that_are_too_old_for_the_centre_are_counted_and_are_no_differenc
     sites.centre.expire_before(TARGET, sites.edge.start + 10 * MINUTE_MS - 30_000)
     counts = sites.once().counts
     assert (40, 20, []) == (counts.points, counts.expired_points, sites.verify(deletes=True))
+
+
+def test_deletes_are_carried_around_the_points_that_only_the_centre_has():
+    sites = begun()
+    sites.centre.put("press.bar", [own := sites.edge.start + MINUTE_MS + 1])
+    sites.once(deletes=True)
+    sites.edge.put("press.bar", [now := sites.edge.now])
+    sites.once(deletes=True)
+    sites.edge.delete("press.bar", own + 1, now)
+    sites.once(deletes=True)
+    assert ({**sites.edge.content(), ("press.bar", own): 1.5}, []) == (sites.centre.content(), sites.edge.losses())
+
+
+@pytest.mark.slow
+def test_no_device_starves_if_many_clocks_are_wrong_and_the_link_is_slow():
+    sites = begun()
+    sites.round_trip_s = 2
+
+    def story():
+        for _ in range(25):
+            for hours in range(8):
+                sites.edge.put(f"d{hours}.s", [sites.edge.now - 3_600_000 * hours])
+            yield 2
+        assert {f"d{hours}.s" for hours in range(8)} | {"press.bar"} <= {series for series, _ in sites.centre.content()}
+        assert sites.edge.rows("SHOW PIPES DETAILS")[0][11] < 20
+
+    sites.play(story())
+
+
+def test_many_deletes_and_late_points_share_their_round_trips():
+    sites = begun()
+    sites.once(deletes=True)
+    for time in history(sites)[::2]:
+        sites.edge.delete("press.bar", time, time)
+        sites.edge.put("pump.rpm", [time - 3_600_000])
+    sites.calls.clear()
+    sites.once(deletes=True)
+    assert [3, 1, 1] == [sites.calls.count(method) for method in ("pipeTallies", "pipeRows", "pipeRemovals")]
+    assert_equal(sites)
+
+
+def test_the_daily_comparison_puts_back_a_tag():
+    sites = begun()
+    sites.edge.sql(f"ALTER TIMESERIES {SOURCE}.press.bar ADD TAGS unit=bar")
+
+    def story():
+        yield 3
+        sites.centre.sql(f"ALTER TIMESERIES {TARGET}.press.bar SET unit=psi")
+        for site in (sites.edge, sites.centre):
+            site.nodes[0].clock.wall_offset_ms += sweep.EVERY_MS
+        yield 40
+
+    sites.play(story())
+    assert [] == sites.verify()
+
+
+def test_verify_goes_on_when_the_link_fails_and_names_fractions_of_a_second():
+    sites = begun()
+    sites.once()
+    sites.edge.put("press.bar", [1_250])
+    fates = cycle(["answer", None, None])
+    sites.fate = lambda method: next(fates) if method.startswith("pipe") else None
+    assert ["root.plant.press: 1 point missing at the centre, at 1970-01-01T00:00:01.250+00:00"] == sites.verify()
+
+
+@pytest.mark.parametrize("statement", ["DROP PIPE ulm", "DROP DATABASE {}"])
+@pytest.mark.parametrize("side", ["edge", "centre"])
+def test_a_pipe_that_is_gone_leaves_no_job_behind(side, statement):
+    sites = begun()
+    sites.once()
+    site = getattr(sites, side)
+    site.sql(statement.format(site.database))
+    assert [] == site.rows("SHOW JOBS")
+
+
+def test_a_sender_does_not_bring_back_the_job_of_a_dropped_pipe():
+    sites = begun()
+
+    def story():
+        yield 3
+        sites.centre.sql("DROP PIPE ulm")
+        yield 90
+
+    with pytest.raises(PipeRefused, match="was dropped at the centre"):
+        sites.play(story())
+    assert [] == sites.centre.rows("SHOW JOBS")
+
+
+def test_a_second_source_does_not_report_in_place_of_the_first_one():
+    sites = begun()
+    sites.once()
+    jobs, sites.edge = sites.centre.rows("SHOW JOBS"), Site(SOURCE, seed="other edge")
+    sites.edge.put("press.bar", [7])
+    with pytest.raises(PipeRefused, match="a target has one source"):
+        sites.play(waiting(3))
+    assert [row[:5] for row in jobs] == [row[:5] for row in sites.centre.rows("SHOW JOBS")]
 
 
 def test_a_loop_is_refused():

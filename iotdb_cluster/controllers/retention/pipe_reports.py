@@ -1,6 +1,6 @@
 """Describes the pipes for SHOW, `status`, the console and the metrics."""
 
-from datetime import UTC
+from datetime import UTC, tzinfo
 
 from iotdb_cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
@@ -8,7 +8,10 @@ from iotdb_cluster.controllers.retention.query_reports import time_text
 from iotdb_cluster.metagroup.continuous_query import Loss, LossCause
 from iotdb_cluster.metagroup.pipe import Pipe
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import PipeReport
+
+_SECONDS_END = len("2000-01-01T00:00:00")
 
 _CAUSES = {
     LossCause.EXPIRED_UNSENT: "a disk was low, so points expired before they were sent",
@@ -20,6 +23,14 @@ _CAUSES = {
 
 def reason_of_loss(loss: Loss) -> str:
     return _CAUSES.get(loss.cause, loss.cause.name).format(loss.detail)
+
+
+def exact_time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
+    """As `time_text`, but with the fraction of the second, if there is one. So it can name a single point."""
+    whole, rest = time_text(time, zone, precision), time % precision.per_second
+    if whole is None or not rest:
+        return whole
+    return f"{whole[:_SECONDS_END]}.{str(precision.per_second + rest)[1:]}{whole[_SECONDS_END:]}"
 
 
 def holds_expiry(state: MetaState, pipe: Pipe, time_ns: int) -> bool:
@@ -63,5 +74,5 @@ def _first_loss(state: MetaState, pipe: Pipe) -> str:
     loss = min(pipe.losses, key=lambda loss: loss.first, default=None)
     if loss is None:
         return ""
-    first, last = (time_text(time, UTC, state.precision) for time in (loss.first, loss.last))
+    first, last = (exact_time_text(time, UTC, state.precision) for time in (loss.first, loss.last))
     return f"from {first or 'the beginning'} to {last or 'the end'}, {reason_of_loss(loss)}"

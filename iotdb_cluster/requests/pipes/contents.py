@@ -24,6 +24,7 @@ from iotdb_cluster.types.pipes import (
     Database,
     ExpiredTimes,
     PipeSchema,
+    Scope,
     Tallies,
     Tally,
     TallyRequest,
@@ -84,24 +85,36 @@ async def tallies(call: PipeCall, request: TallyRequest) -> Tallies:
     database = request.database
     await call.state_with(database)
     known = await columns_of(call, database)
-    devices = sorted(known if request.devices is None else known.keys() & set(request.devices))
-    found, is_complete = await _count(call, request, [database.path + device for device in devices])
+    every = [database.path + device for device in sorted(known)]
+    by_scope: list[tuple[Tally, ...]] = []
+    points_left, is_complete = min(max(1, request.max_points), TALLY_MAX_POINTS), True
+    for scope in request.scopes:
+        named = None if scope.devices is None else sorted(known.keys() & set(scope.devices))
+        devices = every if named is None else [database.path + device for device in named]
+        found, is_whole = await _count(call, request._replace(max_points=points_left), scope, devices)
+        if is_whole or not by_scope:
+            by_scope, is_complete = [*by_scope, found], is_whole
+        points_left -= sum(tally.points for tally in found)
+        if not is_whole or points_left <= 0 or sum(map(len, by_scope)) > _TALLIES_MAX:
+            break
     # Expiry goes on during the scan, and so may a DROP.
     state = await call.state_with(database)
     by_ttl = expiry_in(database.path, expiry_of(state, call.node.agreed_time_ns()))
     deleted, refused = (_relative(database, times) for times in (_deleted_in(state, database.path, by_ttl), by_ttl))
-    return Tallies(found, is_complete, deleted, refused)
+    return Tallies(tuple(by_scope), is_complete, deleted, refused)
 
 
-async def _count(call: PipeCall, request: TallyRequest, waiting: Sequence[str]) -> tuple[tuple[Tally, ...], bool]:
+async def _count(
+    call: PipeCall, request: TallyRequest, scope: Scope, waiting: Sequence[str]
+) -> tuple[tuple[Tally, ...], bool]:
+    """The tallies of a scope with these devices, and whether they are complete."""
     found: dict[tuple[str, str], Tally] = {}
-    points, resume, begin = 0, None, len(request.database.path)
-    max_points = min(max(1, request.max_points), TALLY_MAX_POINTS)
-    while waiting and request.first <= request.last:
-        if (points > max_points or len(found) > _TALLIES_MAX) and request.first < request.last:
+    points, resume, begin, max_points = 0, None, len(request.database.path), request.max_points
+    while waiting and scope.first <= scope.last:
+        if (points > max_points or len(found) > _TALLIES_MAX) and scope.first < scope.last:
             return tuple(found.values()), False
         offered = waiting[:SCAN_MAX_DEVICES]
-        scan = DeviceScan(offered, None, request.first, request.last, RowChoice.WITH_VALUES, resume)
+        scan = DeviceScan(offered, None, scope.first, scope.last, RowChoice.WITH_VALUES, resume)
         positions, page = await scan_devices(call.catalog.finder, scan, None, min(PAGE_CELLS, 2 * max_points))
         read = [offered[at] for at in positions[: len(page.counts)]]
         filled = np.flatnonzero(page.counts)

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterator
 from datetime import tzinfo
+from functools import partial
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.retention.pipe_reports import holds_expiry, reason_of_loss
+from iotdb_cluster.controllers.retention.pipe_reports import exact_time_text, holds_expiry, reason_of_loss
 from iotdb_cluster.controllers.retention.query_reports import time_text
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.metagroup.jobs import Job
@@ -55,9 +56,9 @@ async def show_pipes(node: NodeParts, session: Session, deadline: Deadline, *, w
 
 async def show_pipe_losses(node: NodeParts, session: Session, deadline: Deadline) -> Answer:
     await node.cluster.catch_up(deadline)
-    zone, precision = zone_of(session.time_zone), node.precision
+    text_of = partial(exact_time_text, zone=zone_of(session.time_zone), precision=node.precision)
     rows: list[tuple[Cell, ...]] = [
-        (pipe.name, *(time_text(time, zone, precision) for time in (loss.first, loss.last)), reason_of_loss(loss))
+        (pipe.name, text_of(loss.first), text_of(loss.last), reason_of_loss(loss))
         for pipe in _outgoing(node, session)
         for loss in sorted(pipe.losses, key=lambda loss: loss.first)
     ]

@@ -15,6 +15,7 @@ from iotdb_cluster.pipe.pace import Pace, Timer
 from iotdb_cluster.pipe.sender import PipeSender
 from iotdb_cluster.pipe.side import Side
 from iotdb_cluster.pipe.verification import Verification
+from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.query_scene import QueryScene
 
@@ -85,6 +86,7 @@ class TwoSites:
         self.centre = centre or Site(TARGET, seed="centre")
         self.timer = Timer(lambda: max(site.scheduler.now_us for site in (self.edge, self.centre)) / 1e6, self.sleep)
         self.is_link_up = True
+        self.round_trip_s = 0.01
         self.fate = lambda method: None
         self.delayed = []
         self.calls = []
@@ -129,6 +131,11 @@ class TwoSites:
                 sender.run()
         except Killed:
             pass
+        except PipeRefused as refusal:
+            self._story = None
+            with self._connected():
+                sender.end(refusal.message)
+            raise
         finally:
             self._story = None
         return sender
@@ -193,7 +200,8 @@ class _Client:
 
     def call(self, method, arguments, timeout_ms):
         sites = self._sites
-        sites.sleep(0.005)
+        way_s = sites.round_trip_s / 2 if self._is_centre else 0.005
+        sites.sleep(way_s)
         if self._site not in (sites.edge, sites.centre) or (self._is_centre and not sites.is_link_up):
             raise Unreachable("no route")
         fate = sites.fate(method) if self._is_centre else None
@@ -206,7 +214,7 @@ class _Client:
             raise answer
         if self._is_centre:
             sites.calls.append(method)
-        sites.sleep(0.005)
+        sites.sleep(way_s)
         if fate == "answer":
             raise OutcomeUnknown("the link has failed")
         if isinstance(answer, Exception):
