@@ -38,6 +38,8 @@ class SqlSession:
         self.transaction = Transaction(variables)
         self.statements: Registry[Prepared] = Registry(STATEMENTS)
         self.portals: Registry[Portal] = Registry(PORTALS)
+        self._ends_with_set_local = False
+        """True if the last statement of this request so far is SET LOCAL, which then has no effect."""
 
     def parse(self, text: str) -> Statement:
         """Only queries wait for a place, so a client can end its transaction while the port is busy."""
@@ -83,12 +85,17 @@ class SqlSession:
         self._refuse_if_failed(statement)
         if portal.outcome is None:
             portal.outcome = self._run(statement, portal)
+            self._ends_with_set_local = isinstance(statement, commands.Set) and statement.is_local
         return portal.outcome
 
     def end_request(self) -> None:
         """Outside a transaction, each request of the client is one of its own."""
         if self.transaction.status == Status.IDLE:
+            if self._ends_with_set_local:
+                self._warn("SET LOCAL can only be used in transaction blocks")
+            self.transaction.end(commits=True)
             self._close_unheld_portals()
+        self._ends_with_set_local = False
 
     def _refuse_if_failed(self, statement: Statement | None) -> None:
         ends_failure = isinstance(statement, commands.Commit | commands.Rollback | commands.RollbackTo)
@@ -103,10 +110,7 @@ class SqlSession:
             return Outcome(self._change_transaction(statement))
         match statement:
             case commands.Set(name, values, is_local):
-                if is_local and self.transaction.status == Status.IDLE:
-                    self._warn("SET LOCAL can only be used in transaction blocks")
-                else:
-                    self.transaction.set_variable(name, values, is_local=is_local)
+                self.transaction.set_variable(name, values, is_local=is_local)
                 return Outcome("SET")
             case commands.Reset(name):
                 if name is None:

@@ -35,8 +35,8 @@ class Transaction:
 
     def begin(self) -> None:
         if self.status == Status.IDLE:
-            self.status, self._lasting = Status.OPEN, self._variables.values
-            self._savepoints = [_Savepoint(None, self._lasting, self._lasting)]
+            self.status = Status.OPEN
+            self._savepoints = [_Savepoint(None, self._variables.values, self._lasting)]
 
     def fail(self) -> None:
         """After an error, only a rollback is accepted."""
@@ -44,9 +44,11 @@ class Transaction:
             self.status = Status.FAILED
 
     def end(self, *, commits: bool) -> None:
-        if self.status != Status.IDLE:
-            self._variables.restore(self._lasting if commits else self._savepoints[0].values)
-            self.status, self._savepoints = Status.IDLE, []
+        """End the transaction. Without BEGIN, the statements of one request are a transaction, too."""
+        if self._savepoints and not commits:
+            self._lasting = self._savepoints[0].lasting
+        self._variables.restore(self._lasting)
+        self.status, self._savepoints = Status.IDLE, []
 
     def set_variable(self, name: str, values: Sequence[str] | None, *, is_local: bool) -> None:
         self._variables.set(name, values)

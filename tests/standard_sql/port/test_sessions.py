@@ -77,6 +77,23 @@ def test_a_transaction_keeps_or_undoes_its_variables(connection):
     assert "a" == name_after("START TRANSACTION READ ONLY; SET application_name = d; ROLLBACK")
 
 
+def test_set_local_outside_a_transaction_lasts_for_its_message(connection):
+    notices = []
+    connection.add_notice_handler(note := lambda notice: notices.append(notice.message_primary))
+    cursor = connection.execute("SET LOCAL TIME ZONE 'Asia/Tokyo'; SELECT '2024-01-01 00:00+00'::timestamptz::text")
+    assert [("2024-01-01 09:00:00+09",)] == cursor.set_result(-1).fetchall()
+    assert "UTC" == one(connection, "SHOW timezone")
+    for ending in ("COMMIT", "ROLLBACK"):
+        connection.execute(f"SET LOCAL TIME ZONE 'Asia/Tokyo'; BEGIN; {ending}")
+        assert "UTC" == one(connection, "SHOW timezone")
+    assert [] == notices
+
+    connection.execute("SET LOCAL TIME ZONE 'Asia/Tokyo'")
+    connection.remove_notice_handler(note)
+    assert ["SET LOCAL can only be used in transaction blocks"] == notices
+    assert "UTC" == one(connection, "SHOW timezone")
+
+
 def test_a_failed_transaction_accepts_only_a_rollback(connection):
     connection.execute("BEGIN; SAVEPOINT s")
     for sql, error in (("SELECT nothing", errors.UndefinedColumn), ("SELECT 1", errors.InFailedSqlTransaction)):
