@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 from itertools import islice
+from operator import attrgetter
 from typing import NamedTuple
 
 from prometheus_client import CollectorRegistry
@@ -17,6 +18,7 @@ from starlette.responses import Response
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.gateway.names import sql_nodes
 from iotdb_cluster.gateway.requests import Call, HttpRefused
+from iotdb_cluster.types import second_series
 from iotdb_cluster.types.paths import ROOT, name_of, nodes_of, split_series, stored_path
 
 SERIES_MAX_COUNT = 10_000
@@ -29,6 +31,8 @@ _PATHS_OF_STATEMENT = 500
 _NUMBER_TYPES = frozenset({"INT32", "INT64", "FLOAT", "DOUBLE"})
 _TAKEN_LABELS = frozenset({"database", "device", "measurement", "job", "instance"})
 """Prometheus adds the last two itself."""
+_SUFFIXES_OF_VALUES = (second_series.NUMBER, second_series.BOOLEAN)
+_TIME = attrgetter("time_s")
 
 
 class _Point(NamedTuple):
@@ -47,11 +51,11 @@ class _Series(NamedTuple):
 
 def series_metrics(call: Call) -> Response:
     """GET `/metrics/series?path=root.plant.**`. The parameter may be repeated."""
-    found: dict[str, _Series] = {}
+    found: dict[tuple[str, str], _Series] = {}
     counts: dict[str, int] = {}
     with call.session(for_user_sql=True) as session:
         for pattern in _patterns_of(call):
-            matched = _readable_series(session, pattern)
+            matched = _with_second_series(session, pattern)
             counts[pattern] = len(matched)
             found |= matched
             _check_count(len(found))
@@ -82,9 +86,38 @@ def _check_count(count: int) -> None:
         )
 
 
-def _readable_series(session: Session, pattern: str) -> dict[str, _Series]:
-    """The matching series that the user may read, by their paths."""
-    labels = _labels_by_series(session, pattern)
+def _with_second_series(session: Session, pattern: str) -> dict[tuple[str, str], _Series]:
+    """The matching series by device and measurement.
+
+    A rule for `temp` must also see the numbers that the MQTT subscriber has put into `temp__number`.
+    """
+    found = _readable_series(session, pattern, _labels_by_series(session, pattern))
+    seconds = dict(found)
+    if not pattern.endswith("*"):
+        for suffix in _SUFFIXES_OF_VALUES:
+            wider = second_series.with_suffix(pattern, suffix)
+            if labels := _labels_by_series(session, wider):
+                seconds |= _readable_series(session, wider, labels)
+    # Paths are spelled in several ways, as with `0` and 0__number. Labels are not.
+    by_labels = {(each.labels["device"], each.labels["measurement"]): each for each in found.values()}
+    for second in seconds.values():
+        device, name = second.labels["device"], second.labels["measurement"]
+        for suffix in _SUFFIXES_OF_VALUES:
+            if name.endswith(suffix) and (own := name.removesuffix(suffix)):
+                first = by_labels.get((device, own)) or _Series(second.labels | {"measurement": own}, None, None)
+                by_labels[device, own] = _merged(first, second)
+    return by_labels
+
+
+def _merged(first: _Series, second: _Series) -> _Series:
+    """The strings of the first series do not count, because a sensor that sends only `ERR` is as good as silent."""
+    with_values = [each for each in (first.newest, second.newest) if each is not None and each.value is not None]
+    ahead = [each for each in (first.farthest, second.farthest) if each is not None]
+    return _Series(first.labels, max(with_values, key=_TIME, default=None), max(ahead, key=_TIME, default=None))
+
+
+def _readable_series(session: Session, pattern: str, labels: dict[str, dict[str, str]]) -> dict[str, _Series]:
+    """The matching series that the user may read, by their paths. `labels` are those of the listed ones."""
     *upper, last = sql_nodes(pattern)
     selection = f"{last} FROM {'.'.join([ROOT, *upper])}"
     # In this order, a point that stops being in the future meanwhile is found twice, and not never.

@@ -67,6 +67,21 @@ def test_a_point_in_the_future_hides_no_present_value_and_is_shown(http, databas
     assert pytest.approx({"both": 7_200, "only_ahead": 7_200}, abs=600) == numbers(found, "ahead_seconds")
 
 
+@pytest.mark.parametrize("path", ["**", "m.t", "*.t*"])
+def test_the_numbers_of_a_second_series_count_for_the_first_one(http, database, path):
+    write(http, database, 'm t="ERR" 1000\nm t__number=-3.5 2000\nm t="ERR" 3000')
+    found = scraped(http, f"root.{database}.{path}")
+    assert (-3.5, 2) == (numbers(found, "value")["t"], numbers(found, "time_seconds")["t"])
+
+
+def test_the_newest_value_of_a_series_and_its_second_ones_counts(http, database):
+    lines = ["m a=1i,b__number=1.5,0__boolean=t 1000", "m a__number=2.5,b=2i 2000"]
+    write(http, database, "\n".join(lines))
+    values = numbers(scraped(http, f"root.{database}.**"), "value")
+    assert {"a": 2.5, "a__number": 2.5, "b": 2, "b__number": 1.5, "0": 1, "0__boolean": 1} == values
+    assert {"0": 1} == numbers(scraped(http, f"root.{database}.m.`0`"), "value")
+
+
 def test_a_series_whose_points_have_expired_is_empty(http, session, database):
     write(http, database, "kiln-1 gone.1=1 1000\nkiln-1 fresh=2")
     session.execute(f"SET TTL TO root.{database} 3600000")

@@ -1,0 +1,9 @@
+"""Names the series that take the values which their own series cannot (docs/mqtt.md, "Second series")."""
+
+NUMBER, BOOLEAN, TEXT = "__number", "__boolean", "__text"
+"""The suffixes of second series. Devices use names such as `serial_number` themselves, so these have two `_`."""
+
+
+def with_suffix(path: str, suffix: str) -> str:
+    """Append to the last name of a path or node, which may be in backticks."""
+    return f"{path[:-1]}{suffix}`" if path.endswith("`") else path + suffix
