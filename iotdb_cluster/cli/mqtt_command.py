@@ -30,12 +30,36 @@ def mqtt(
     broker: Annotated[str, typer.Argument(metavar="BROKER", help="mqtt://HOST:1883, or mqtts://HOST:8883 for TLS.")],
     topic: Annotated[list[str], _option("FILTER", "Topics to subscribe to, such as 'hall/#'; repeatable.")],
     prefix: Annotated[str, _option("PATH", "The path above the devices.")],
+    skip_topic: Annotated[list[str] | None, _option("FILTER", "Topics to leave out; repeatable.")] = None,
     template: Annotated[str, _option("TEXT", "Chooses the levels of the topic, as in '{2}/{4...}'.")] = "",
-    time_key: Annotated[str | None, _option("KEY", "The key of the time in JSON; '' for the arrival time.")] = None,
+    device_key: Annotated[list[str] | None, _option("KEY", "Its value is a level of the device; repeatable.")] = None,
+    measurement_key: Annotated[str, _option("KEY", "Its value names the measurement.")] = "",
+    rows: Annotated[list[str] | None, _option("KEY", "Each object in its list is a row; repeatable.")] = None,
+    split_lists: Annotated[
+        bool, typer.Option("--split-lists", help="Make series of the items of short lists.")
+    ] = False,
+    split_strings: Annotated[
+        bool, typer.Option("--split-strings", help="Make series of 'a=1 b=2', and of JSON in a string.")
+    ] = False,
+    no_line_protocol: Annotated[
+        bool, typer.Option("--no-line-protocol", help="Take no text for line protocol.")
+    ] = False,
+    numeric: Annotated[
+        list[str] | None, _option("NAME", "Read the strings of this measurement as numbers; '*' for all; repeatable.")
+    ] = None,
+    time_key: Annotated[
+        list[str] | None, _option("KEY", "The key of the time in JSON; '' for the arrival time; repeatable.")
+    ] = None,
     time_format: Annotated[str, _option("FORMAT", "s, ms, us, ns; dmy, mdy; or as in '%d/%m/%Y %H:%M'.")] = "",
     time_zone: ZoneOption = None,
+    any_time: Annotated[bool, typer.Option("--any-time", help="Keep times before 2001 and far in the future.")] = False,
     client_id: Annotated[
-        str, _option("ID", "Names the session at the broker.", show_default="from the topics and the prefix")
+        str,
+        _option(
+            "ID",
+            "Names the session at the broker, and the job in SHOW JOBS.",
+            show_default="from the topics and the prefix",
+        ),
     ] = "",
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print what each message would become.")] = False,
     broker_protocol: Annotated[str, _option("5|3.1.1", "The version of MQTT.", show_default=True)] = "5",
@@ -57,10 +81,12 @@ def mqtt(
     """
     # These take most of a second, which other commands need not wait for.
     from iotdb_cluster.cli.target import client_nodes
-    from iotdb_cluster.client.session import Session
+    from iotdb_cluster.client.jobs import JobReporter
     from iotdb_cluster.mqtt.broker import PROTOCOLS, Broker, BrokerSettings
-    from iotdb_cluster.mqtt.decoder import TIME_KEYS, Mapping
-    from iotdb_cluster.mqtt.sinks import ClusterSink, PrintingSink
+    from iotdb_cluster.mqtt.dry_run import printing_sink
+    from iotdb_cluster.mqtt.mapping import Mapping
+    from iotdb_cluster.mqtt.session import SubscriberSession
+    from iotdb_cluster.mqtt.sinks import ClusterSink
     from iotdb_cluster.mqtt.subscriber import Subscriber
     from iotdb_cluster.mqtt.times import check_time_format
     from iotdb_cluster.mqtt.topics import Template, check_filter, without_share
@@ -74,11 +100,27 @@ def mqtt(
         raise CommandRefused(f"--broker-protocol {broker_protocol!r}: choose {' or '.join(PROTOCOLS)}")
     for each in topic:
         check_filter(each)
+    for each in skip_topic or ():
+        check_filter(each, "--skip-topic")
     check_time_format(time_format)
     if (path := stored_path(prefix)) != ROOT:
         check_device(path)
-    time_keys = TIME_KEYS if time_key is None else [time_key]
-    mapping = Mapping(path, Template(template), time_keys, time_format, zone_of(zone_named(time_zone)))
+    mapping = Mapping(
+        path,
+        Template(template),
+        time_keys=time_key or None,
+        time_format=time_format,
+        zone=zone_of(zone_named(time_zone)),
+        takes_any_time=any_time,
+        device_keys=device_key or (),
+        measurement_key=measurement_key,
+        row_keys=rows or (),
+        numeric_names=numeric or (),
+        splits_lists=split_lists,
+        splits_strings=split_strings,
+        reads_line_protocol=not no_line_protocol,
+        skipped_topics=skip_topic or (),
+    )
     settings = BrokerSettings(
         host,
         port,
@@ -98,12 +140,18 @@ def mqtt(
     stop = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stop.set())
+
+    # This does not log in yet, so that the subscriber also starts while the cluster is away.
+    def new_session() -> SubscriberSession:
+        return SubscriberSession(client_nodes(node), user, password, timeout_ms=WRITE_TIMEOUT_MS, dialect="2020")
+
     if dry_run:
-        Subscriber(Broker(settings), mapping, PrintingSink(path, mapping.zone, say), stop.is_set).run()
+        Subscriber(Broker(settings), mapping, printing_sink(new_session, mapping, say), stop.is_set).run()
         return
-    # The session logs in with its first write, so that the subscriber also starts while the cluster is away.
-    with closing(Session(client_nodes(node), user, password, timeout_ms=WRITE_TIMEOUT_MS, dialect="2020")) as session:
-        Subscriber(Broker(settings), mapping, ClusterSink(session, path), stop.is_set).run()
+    with closing(new_session()) as session:
+        # A run without a name is often a trial, which nobody should miss afterwards.
+        job = JobReporter(session, "mqtt", client_id) if client_id else None
+        Subscriber(Broker(settings), mapping, ClusterSink(session, path), stop.is_set, job).run()
 
 
 def _parse_broker(text: str) -> tuple[str, int, bool]:

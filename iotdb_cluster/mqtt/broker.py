@@ -8,14 +8,18 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import structlog
-from paho.mqtt.client import Client, ConnectFlags, DisconnectFlags, MQTTMessage
+from paho.mqtt.client import Client, ConnectFlags, DisconnectFlags
 from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 from paho.mqtt.reasoncodes import ReasonCode
+from paho.mqtt.subscribeoptions import SubscribeOptions
 
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.mqtt.copies import CopyDetector, identifier_of
 from iotdb_cluster.mqtt.message import PAYLOAD_MAX_BYTES, Message
+from iotdb_cluster.mqtt.packets import Publish, SubscribingClient
+from iotdb_cluster.mqtt.topics import without_covered, without_share
 
 log = structlog.get_logger()
 
@@ -75,6 +79,10 @@ class Broker:
         self._connection = 0
         self._connects_at_s = 0.0
         self._has_subscribed = False
+        self._unconfirmed: dict[int | None, str] = {}
+        """The filters that the broker has yet to confirm, by the packet id of their request."""
+        self._resumes_session = False
+        self._copies = CopyDetector()
         self._last_failure = ""
         self._refusal: str | None = None
         self._is_closing = False
@@ -83,7 +91,7 @@ class Broker:
     def _new_client(self) -> Client:
         settings = self._settings
         clean_session = None if settings.protocol == "5" else not settings.client_id
-        client = Client(
+        client = SubscribingClient(
             CallbackAPIVersion.VERSION2,
             settings.client_id,
             clean_session,
@@ -97,9 +105,19 @@ class Broker:
             client.tls_set_context(_tls_context(settings))
         client.on_connect = self._on_connect
         client.on_subscribe = self._on_subscribe
-        client.on_message = self._on_message
+        client.on_packet = self._on_packet
         client.on_disconnect = self._on_disconnect
         return client
+
+    @property
+    def is_starting(self) -> bool:
+        """True until the first attempt to subscribe has succeeded or failed."""
+        return not self._has_subscribed and not self._last_failure
+
+    @property
+    def failure(self) -> str:
+        """Why no messages can arrive. Empty if they can."""
+        return self._last_failure and f"the broker {self._name} is not reached: {self._last_failure}"
 
     def receive(self, wait_s: float) -> None:
         """Wait for a message, then add all that have arrived to `held`.
@@ -160,7 +178,7 @@ class Broker:
             self._failed(error.strerror or str(error))
         return self._client.socket() is not None
 
-    def _on_connect(self, client: Client, _: None, flags: ConnectFlags, reason: ReasonCode, __: object) -> None:
+    def _on_connect(self, client: Client, _: None, flags: ConnectFlags, reason: ReasonCode, offer: object) -> None:
         if reason.is_failure:
             if str(reason) in _ADVICE:
                 self._refused(f"the broker {self._name} refuses the connection: {reason}; {_ADVICE[str(reason)]}")
@@ -171,28 +189,57 @@ class Broker:
             log.error("broker_lost_session", broker=self._name, effect="the messages that it kept for us are lost")
         self._last_failure = ""
         log.info("broker_connected", broker=self._name, resumes_session=flags.session_present)
-        client.subscribe([(topic, 1) for topic in self._settings.topics])
+        self._resumes_session, self._copies = flags.session_present, CopyDetector()
+        has_identifiers = bool(getattr(offer, "SubscriptionIdentifierAvailable", True))
+        self._unconfirmed = {
+            self._subscribe(topic, has_identifiers=has_identifiers): topic
+            for topic in without_covered(self._settings.topics)
+        }
 
-    def _on_subscribe(self, client: Client, _: None, __: int, reasons: list[ReasonCode], ___: object) -> None:
-        for topic, reason in zip(self._settings.topics, reasons, strict=False):
+    def _subscribe(self, topic: str, *, has_identifiers: bool) -> int | None:
+        """Return the packet id of the request."""
+        if self._settings.protocol != "5":
+            return self._client.subscribe(topic, qos=1)[1]
+        # A session that goes on has had the retained messages. They would undo what was corrected since.
+        retained = (
+            SubscribeOptions.RETAIN_DO_NOT_SEND if self._resumes_session else SubscribeOptions.RETAIN_SEND_ON_SUBSCRIBE
+        )
+        properties = Properties(PacketTypes.SUBSCRIBE)  # type: ignore[no-untyped-call]
+        # The other copy for a shared subscription may go to another subscriber. An equal message is then a new one.
+        if has_identifiers and without_share(topic) == topic:
+            properties.SubscriptionIdentifier = identifier_of(topic)
+        options = SubscribeOptions(qos=1, retainHandling=retained)
+        return self._client.subscribe(topic, options=options, properties=properties)[1]
+
+    def _on_subscribe(self, client: Client, _: None, packet_id: int, reasons: list[ReasonCode], __: object) -> None:
+        if (topic := self._unconfirmed.get(packet_id)) is None:
+            return
+        for reason in reasons:
             if reason.is_failure:
                 self._refused(f"the broker {self._name} refuses the topic {topic!r}: {reason}; check its access rules")
                 client.disconnect()
                 return
             if reason.value == 0:
                 log.warning("broker_grants_qos_0", topic=topic, effect="messages are lost during an outage")
-        self._has_subscribed = True
-        log.info("broker_subscribed", topics=list(self._settings.topics), client_id=self._settings.client_id)
+        del self._unconfirmed[packet_id]
+        if not self._unconfirmed:
+            self._has_subscribed = True
+            log.info("broker_subscribed", topics=list(self._settings.topics), client_id=self._settings.client_id)
 
-    def _on_message(self, client: Client, _: None, message: MQTTMessage) -> None:
+    def _on_packet(self, packet: Publish) -> None:
         try:
-            topic = message.topic
+            topic = packet.topic.decode()
         except UnicodeDecodeError:
             topic = "\0"  # Brokers must not send this. No path can have the character, so it becomes a bad message.
         # One byte more than the limit still shows that the payload is too large.
-        payload = bytes(message.payload[: PAYLOAD_MAX_BYTES + 1])
-        self.held.append(Message(topic, payload, time.time_ns(), message.retain))
-        self._receipts.append(_Receipt(self._connection, message.mid) if message.qos else None)
+        payload = bytes(packet.payload[: PAYLOAD_MAX_BYTES + 1])
+        if not packet.is_retained:
+            is_repeat = self._copies.is_copy(topic, payload, packet.subscriptions)
+        else:
+            # MQTT 3.1.1 cannot subscribe without getting the retained messages again.
+            is_repeat = self._settings.protocol != "5" and self._resumes_session and not packet.is_sent_again
+        self.held.append(Message(topic, payload, time.time_ns(), packet.is_retained, is_repeat))
+        self._receipts.append(None if packet.packet_id is None else _Receipt(self._connection, packet.packet_id))
         self._held_bytes += len(payload) + len(topic)
 
     def _on_disconnect(self, client: Client, _: None, flags: DisconnectFlags, reason: ReasonCode, __: object) -> None:

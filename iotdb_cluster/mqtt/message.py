@@ -13,6 +13,8 @@ class Message(NamedTuple):
     """Since 1970 UTC."""
     is_retained: bool = False
     """The broker has stored it for new subscribers, so it may be of any age."""
+    is_repeat: bool = False
+    """The subscriber has had this message before, so it only acknowledges it."""
 
 
 class BadMessage(Exception):

@@ -6,25 +6,39 @@ from typing import Any, NamedTuple
 
 from iotdb_cluster.import_export.importer.layout import shown
 from iotdb_cluster.mqtt.message import PAYLOAD_MAX_BYTES, BadMessage
-from iotdb_cluster.mqtt.values import value_of_text
+from iotdb_cluster.mqtt.values import NUMBER_TYPES, Untyped
 from iotdb_cluster.types.paths import name_of, stored_node
 
-_LINE = re.compile(r"(?:[ \t]*+(?:#[^\n]*+)?\r?\n)*+(?:[^ \n\\]|\\.)++ ++(?:[^,= \n\\]|\\.)++=[-+.\d\"tTfFnN]")
-"""The beginning of line protocol: a head, a space, and the first field."""
+_COMMENTS = r"(?:[ \t]*+(?:#[^\n]*+)?\r?\n)*+"
+_NAME = r"(?:[^,= \n\\]|\\.)++"
+_PLAIN_VALUE = r"(?:[-+]?[.\d][-+.\deE]*+[iutn]?|(?i:true|false|t|f)|NaN|-?Infinity)"
+_LINE_WITH_TAGS = rf"{_NAME},{_NAME}=(?:[^ \n\\]|\\.)++ ++{_NAME}=[-+.\d\"tTfFnN]"
+_LINE_WITHOUT_TAGS = rf"{_NAME} ++{_NAME}=(?:\"|{_PLAIN_VALUE}(?:,{_NAME}=|(?: ++-?\d++)? *+(?:\r?\n|$)))"
+_LINE = re.compile(f"{_COMMENTS}(?:{_LINE_WITH_TAGS}|{_LINE_WITHOUT_TAGS})")
+"""The beginning of line protocol. A line without tags looks like a sentence, so more of it must fit."""
 
-_JSON = json.JSONDecoder(parse_constant=lambda word: None if word == "NaN" else float(word))
+_PAIR = re.compile(r'([^\W\d][\w.-]*+)=("[^"]*+"|(?:[^\s,;&="]|(?<=\d),(?=\d))+)(?:[\s,;&]++|$)')
+_TIME_AND_VALUES = re.compile(r"[0-9]{10}(?:\.[0-9]+)?(?::(?:-?[0-9][-+.0-9e]*|-?nan|U))+")
+"""The payload of collectd."""
+
+_STRING_OR_SLIP = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?<![\w.])(?:-?nan\b|inf\b|[0-9]++\.(?![0-9]))', re.DOTALL)
+_MENDED = {"nan": "NaN", "-nan": "NaN", "inf": "Infinity"}
 
 
 class Objects(NamedTuple):
     """JSON objects for the device of the topic."""
 
     records: list[dict[str, Any]]
+    fault: str = ""
+    """Why a part of the payload is not among them."""
 
 
 class Bare(NamedTuple):
     """One value, whose measurement is the last level of the topic. None is no value."""
 
     value: object
+    spelling: str = ""
+    """The payload, if it is a number."""
 
 
 class Lines(NamedTuple):
@@ -41,27 +55,108 @@ class IotdbRecord(NamedTuple):
     values: dict[str, Any]
 
 
-def parse_payload(payload: bytes) -> Objects | Bare | Lines:
+class _RepeatedKeyError(Exception):
+    """An object has a key twice, with different values."""
+
+
+def _object_of(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(pairs)
+    if len(found) < len(pairs):
+        for key, value in pairs:
+            if found[key] != value:
+                raise _RepeatedKeyError(key)
+    return found
+
+
+def _constant_of(word: str) -> float | None:
+    return None if word == "NaN" else float(word)
+
+
+_JSON = json.JSONDecoder(parse_constant=_constant_of, strict=False)
+_JSON_WITH_UNIQUE_KEYS = json.JSONDecoder(parse_constant=_constant_of, strict=False, object_pairs_hook=_object_of)
+
+
+def parse_payload(payload: bytes, *, reads_line_protocol: bool = True) -> Objects | Bare | Lines:
     """Raises `BadMessage`."""
     if len(payload) > PAYLOAD_MAX_BYTES:
         raise BadMessage(f"the payload has more than {PAYLOAD_MAX_BYTES:,} bytes")
+    # Programs in C often send the zero byte that ends their string.
+    text = _text_of(payload).lstrip("\ufeff").rstrip("\0").strip()
     try:
-        text = payload.decode().lstrip("\ufeff").strip()
-    except UnicodeDecodeError:
-        raise BadMessage("the payload is not UTF-8; binary formats are not read") from None
-    try:
-        found = _JSON.decode(text)
+        found, fault = _json_in(text)
     except (ValueError, RecursionError) as error:
         if text.startswith(("{", "[")):
             raise BadMessage(f"'{shown(text)}' is not JSON: {error}") from None
-        return Lines(text.encode()) if _LINE.match(text) else Bare(value_of_text(text))
+        if reads_line_protocol and _LINE.match(text):
+            return Lines(text.encode())
+        return Bare(Untyped(text) if text else None)
     if type(found) is dict:
-        return Objects([found])
+        return Objects([found], fault)
     if type(found) is not list:
-        return Bare(found)
-    if not all(type(each) is dict for each in found):
-        raise BadMessage(f"'{shown(text)}' is a list of other things than objects")
-    return Objects(found)
+        return Bare(found, text if type(found) in NUMBER_TYPES else "")
+    records = [each for each in found if type(each) is dict]
+    if len(records) + found.count(None) == len(found):
+        return Objects(records, fault)
+    return Objects(records, f"'{shown(text)}' has other things beside its objects") if records else Bare(found)
+
+
+def _text_of(payload: bytes) -> str:
+    try:
+        return payload.decode()
+    except UnicodeDecodeError:
+        pass
+    # Old devices write the ° of a unit in Latin-1. Only JSON shows that such bytes are text at all.
+    text = payload.decode("latin-1")
+    if not (text.startswith(("{", "[")) and text.rstrip("\0 \r\n").endswith(("}", "]"))):
+        raise BadMessage("the payload is not UTF-8; binary formats are not read, and --skip-topic leaves them out")
+    return text
+
+
+def _json_in(text: str) -> tuple[Any, str]:
+    """The value, and why a part of it is lost. Raises `ValueError` or `RecursionError`."""
+    try:
+        return _decoded(text)
+    except ValueError:
+        if not text.startswith(("{", "[")):
+            raise
+    return _decoded(_STRING_OR_SLIP.sub(_mended, text))
+
+
+def _mended(found: re.Match[str]) -> str:
+    """Small devices write `nan`, `inf` and `5.`, which JSON lacks. That must not cost the other values."""
+    text = found[0]
+    return text if text.startswith('"') else _MENDED.get(text, f"{text}0")
+
+
+def _decoded(text: str) -> tuple[Any, str]:
+    try:
+        return _JSON_WITH_UNIQUE_KEYS.decode(text), ""
+    except _RepeatedKeyError as key:
+        return _JSON.decode(text), f"an object has the key '{shown(str(key))}' twice, and only the last value stays"
+
+
+def objects_in(text: str, time_key: str) -> Objects | None:
+    """The values in a string: JSON, pairs such as `temp=21.5 hum=40`, or collectd's `TIME:VALUE:VALUE`."""
+    if text.startswith(("{", "[")):
+        try:
+            found = parse_payload(text.encode())
+        except (BadMessage, UnicodeEncodeError):
+            return None
+        return found if isinstance(found, Objects) and found.records else None
+    if _TIME_AND_VALUES.fullmatch(text):
+        time, *values = text.split(":")
+        names = ["value"] if len(values) == 1 else [f"value_{at}" for at in range(len(values))]
+        known = {name: Untyped(value) for name, value in zip(names, values, strict=True) if value != "U"}
+        return Objects([{time_key: time, **known}])
+    pairs, at = [], 0
+    while pair := _PAIR.match(text, at):
+        name, value = pair.groups()
+        pairs.append((name, value[1:-1] if value.startswith('"') else Untyped(value)))
+        at = pair.end()
+    if not pairs or at < len(text):
+        return None
+    record = dict(pairs)
+    return Objects([record], "it has a name twice, and only the last value stays" if len(record) < len(pairs) else "")
 
 
 def is_of_iotdb(record: dict[str, Any]) -> bool:
@@ -95,4 +190,4 @@ def _name_of(measurement: str) -> str:
 
 def _iotdb_value(value: object) -> object:
     """IoTDB reads every value as a string without a type, so its publishers often send numbers in quotes."""
-    return value_of_text(value) if type(value) is str else value
+    return Untyped(value) if type(value) is str else value

@@ -1,24 +1,25 @@
-"""Where decoded messages go: into the cluster, or to the terminal."""
+"""Where decoded messages go, and how they get into the cluster."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from datetime import tzinfo
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import numpy as np
 
-from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.time_texts import time_text
-from iotdb_cluster.errors import RequestError, StatusCode, StatusError
-from iotdb_cluster.import_export.importer.layout import printable
-from iotdb_cluster.line_protocol.parser import Batch, head_of
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import RequestError, RowsRefused, StatusCode, StatusError
+from iotdb_cluster.line_protocol.parser import Batch
 from iotdb_cluster.line_protocol.paths import DevicePaths, GivenPaths
-from iotdb_cluster.line_protocol.writer import LineWriter, Outcome
+from iotdb_cluster.line_protocol.writer import LineWriter, Outcome, RefusedValue
 from iotdb_cluster.mqtt.decoder import Decoded
 from iotdb_cluster.mqtt.message import Message
-from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.paths import node_of, series_path
+from iotdb_cluster.mqtt.placement import Placement
+from iotdb_cluster.mqtt.remarks import Remarks
+from iotdb_cluster.mqtt.session import SubscriberSession
+from iotdb_cluster.mqtt.values import Point, point_at, rows_of
+from iotdb_cluster.types.old_wording import NEEDS_QUOTES
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.refused_writes import is_listed
 
 _CODES_OF_BAD_VALUES = frozenset(
     {
@@ -32,22 +33,30 @@ _CODES_OF_BAD_VALUES = frozenset(
 )
 
 
+_CAUSES_REPORTED = 5
+
+
+class Stored(NamedTuple):
+    points: int
+    remarks: Remarks
+
+
 class Sink(Protocol):
     @property
     def precision(self) -> Precision:
         """Raises `RequestError` if it is not known yet."""
 
-    def store(self, messages: Sequence[Message], decoded: Decoded) -> Outcome:
+    def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
         """Returns when the points are durable. Raises `RequestError` if all of them must be sent again."""
 
 
 def _may_pass(error: RequestError) -> bool:
     """A message is given up only if the cluster has refused its own content. Anything else is worth waiting for."""
-    return not (isinstance(error, StatusError) and error.number in _CODES_OF_BAD_VALUES)
+    return is_transient(error) or not (isinstance(error, StatusError) and error.number in _CODES_OF_BAD_VALUES)
 
 
 class ClusterSink:
-    def __init__(self, session: Session, prefix: str) -> None:
+    def __init__(self, session: SubscriberSession, prefix: str) -> None:
         self._session = session
         self._prefix = prefix
         self._records = LineWriter(GivenPaths(), may_pass=_may_pass)
@@ -57,12 +66,51 @@ class ClusterSink:
     def precision(self) -> Precision:
         return self._session.precision
 
-    def store(self, messages: Sequence[Message], decoded: Decoded) -> Outcome:
-        outcome = Outcome(refused=dict(decoded.refused))
+    def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
+        try:
+            stored = self._store(decoded)
+        except RequestError as error:
+            if is_listed(error) and error.code != StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
+                self._session.report_refusal([error.message])
+            raise
+        if causes := list(dict.fromkeys(stored.remarks.refused.values())):
+            self._session.report_refusal(causes[:_CAUSES_REPORTED])
+        return stored
+
+    def _store(self, decoded: Decoded) -> Stored:
+        remarks, values = decoded.remarks.copy(), list[RefusedValue]()
+        outcome = Outcome(refused=remarks.refused, refused_values=values)
         for writer, batches in ((self._records, decoded.records), (self._lines, decoded.lines)):
             for batch in batches:
                 self._write(writer, batch, outcome)
-        return outcome
+        refused = [(decoded.with_spelling(_point_of(each)), each.error) for each in values]
+        placement = Placement(self._prefix, self._write_points, remarks)
+        placed = placement.place(refused) + placement.place_marks(decoded.marks, self._find_texts)
+        return Stored(outcome.points + len(placed), remarks)
+
+    def _find_texts(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:
+        refusals = self._session.probe(points) if points else {}
+        for error in filter(_may_pass, refusals.values()):
+            if not is_guess or error.code != StatusCode.NO_PERMISSION_ERROR:
+                raise error
+        return [(points[at].device, points[at].name) for at in sorted(refusals) if NEEDS_QUOTES in refusals[at].message]
+
+    def _write_points(self, points: Sequence[Point]) -> dict[int, RequestError]:
+        try:
+            self._session.insert_columns(rows_of(points))
+        except RowsRefused as refusal:
+            for error in filter(_may_pass, refusal.errors.values()):
+                raise error from refusal
+            return refusal.errors
+        except RequestError as error:
+            if _may_pass(error):
+                raise
+            if len(points) == 1:
+                return {0: error}
+            half = len(points) // 2
+            first, second = self._write_points(points[:half]), self._write_points(points[half:])
+            return first | {half + at: each for at, each in second.items()}
+        return {}
 
     def _write(self, writer: LineWriter, batch: Batch, outcome: Outcome) -> None:
         try:
@@ -79,40 +127,7 @@ class ClusterSink:
                 self._write(writer, replace(batch, rows=batch.rows.take(half), line_numbers=positions), outcome)
 
 
-class PrintingSink:
-    """Shows what each message would become. It asks no cluster, so it knows neither its series nor its unit of time."""
-
-    precision = Precision.MS
-
-    def __init__(self, prefix: str, zone: tzinfo, say: Callable[[str], None]) -> None:
-        self._prefix = prefix
-        self._zone = zone
-        self._say = say
-
-    def store(self, messages: Sequence[Message], decoded: Decoded) -> Outcome:
-        texts: list[list[str]] = [[] for _ in messages]
-        for batch in (*decoded.records, *map(self._with_devices, decoded.lines)):
-            for position, text in self._points(batch):
-                texts[position].append(text)
-        outcome = Outcome(points=sum(map(len, texts)), refused=decoded.refused)
-        for position, reason in decoded.refused.items():
-            texts[position].append(f"bad: {reason}")
-        for message, lines in zip(messages, texts, strict=True):
-            nothing = "it is retained, and has no time" if message.is_retained else "it has no value"
-            for line in lines or [f"nothing: {nothing}"]:
-                self._say(printable(f"{message.topic} -> {line}"))
-        return outcome
-
-    def _with_devices(self, batch: Batch) -> Batch:
-        heads = map(head_of, batch.rows.devices)
-        devices = [".".join([self._prefix, *map(node_of, (head.measurement, *head.tag_values))]) for head in heads]
-        return replace(batch, rows=replace(batch.rows, devices=devices))
-
-    def _points(self, batch: Batch) -> Iterator[tuple[int, str]]:
-        rows = batch.rows
-        fields, *cells = rows.cells()
-        for row, place, at in zip(*cells, strict=True):
-            name, data_type, _ = fields[place]
-            series = current_path_text(series_path(rows.devices[row], name))
-            time = time_text(int(rows.times[row]), self._zone, self.precision)
-            yield batch.line_numbers[row], f"{series}  {time}  {data_type.name}  {rows.text_at(at, data_type)}"
+def _point_of(value: RefusedValue) -> Point:
+    position, rows, row, _ = value
+    (field,) = filter(None, rows.shapes[rows.shape_of[row]])
+    return point_at(rows, row, field, rows.starts[row], position)

@@ -9,12 +9,14 @@ from dataclasses import asdict, dataclass
 
 import structlog
 
-from iotdb_cluster.errors import RequestError
-from iotdb_cluster.line_protocol.writer import Outcome
+from iotdb_cluster.client.jobs import JobReporter
+from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.mqtt.broker import Broker
-from iotdb_cluster.mqtt.decoder import Decoded, Decoder, Mapping
+from iotdb_cluster.mqtt.decoder import Decoded, Decoder
+from iotdb_cluster.mqtt.mapping import Mapping
 from iotdb_cluster.mqtt.message import Message
-from iotdb_cluster.mqtt.sinks import Sink
+from iotdb_cluster.mqtt.remarks import About
+from iotdb_cluster.mqtt.sinks import Sink, Stored
 
 log = structlog.get_logger()
 
@@ -24,6 +26,10 @@ FIRST_RETRY_S, LONGEST_RETRY_S = 0.2, 10.0
 REPORT_S = 60.0
 BAD_MESSAGES_LOGGED = 10
 """So many are logged between two reports. All are counted."""
+NOTICES_LOGGED = 20
+"""So many are logged between two reports. The others are logged when they come again."""
+NOTICES_REPEAT_S = 86_400.0
+_NOTICES_REMEMBERED = 100_000
 _TOPIC_SHOWN_CHARACTERS = 200
 
 
@@ -37,49 +43,71 @@ class Counts:
 
 
 class Subscriber:
-    def __init__(self, broker: Broker, mapping: Mapping, sink: Sink, is_stopped: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        broker: Broker,
+        mapping: Mapping,
+        sink: Sink,
+        is_stopped: Callable[[], bool],
+        job: JobReporter | None = None,
+    ) -> None:
         self.counts = Counts()
         self._broker = broker
         self._mapping = mapping
         self._sink = sink
         self._is_stopped = is_stopped
+        self._job = job
         self._decoder: Decoder | None = None
-        self._reports_at_s = time.monotonic() + REPORT_S
-        self._bad_at_last_report = 0
+        self._cluster_failure = ""
+        self._logs_at_s = time.monotonic() + REPORT_S
+        self._bad_at_last_log = 0
+        self._notices_left = NOTICES_LOGGED
+        self._told: set[tuple[About, int]] = set()
+        """The notices that were logged, with the hashes of their subjects."""
+        self._forgets_at_s = time.monotonic() + NOTICES_REPEAT_S
 
     def run(self) -> None:
         """Return when stopped. Raises `CommandRefused` if the broker refuses this subscriber."""
+        reason = ""
         try:
             while not self._is_stopped():
                 self._receive(POLL_S)
                 messages = list(self._broker.held)
-                if messages and (outcome := self._store(messages)) is not None:
+                if messages and (stored := self._store(messages)) is not None:
                     self._broker.acknowledge(len(messages))
-                    self._count(messages, outcome)
+                    self._tell_notices(messages, stored)
+                    self._count(messages, stored)
+        except CommandRefused as refusal:
+            reason = str(refusal)
+            raise
         finally:
             self._broker.close()
+            if self._job is not None:
+                self._job.report_stop(reason)
             log.info("mqtt_ends", **asdict(self.counts))
 
-    def _store(self, messages: Sequence[Message]) -> Outcome | None:
+    def _store(self, messages: Sequence[Message]) -> Stored | None:
         """Try until the messages are stored. None if the subscriber is stopped before that."""
         decoded: Decoded | None = None
-        pause_s, last_reason = FIRST_RETRY_S, None
+        pause_s, last_code = FIRST_RETRY_S, None
         while not self._is_stopped():
             try:
                 self._decoder = self._decoder or Decoder(self._mapping, self._sink.precision)
                 # Each attempt has the same arrival times, so an attempt that had an effect leaves no double points.
                 decoded = decoded or self._decoder.decode(messages)
-                outcome = self._sink.store(messages, decoded)
+                stored = self._sink.store(messages, decoded)
             except RequestError as error:
-                if error.code != last_reason:
-                    last_reason = error.code
+                self._cluster_failure = error.message
+                if error.code != last_code:
+                    last_code = error.code
                     log.warning("mqtt_waits_for_cluster", reason=str(error))
                 self._pause(pause_s)
                 pause_s = min(2 * pause_s, LONGEST_RETRY_S)
             else:
-                if last_reason is not None:
+                self._cluster_failure = ""
+                if last_code is not None:
                     log.info("mqtt_writes_again")
-                return outcome
+                return stored
         return None
 
     def _pause(self, seconds: float) -> None:
@@ -90,15 +118,42 @@ class Subscriber:
 
     def _receive(self, wait_s: float) -> None:
         self._broker.receive(wait_s)
-        if time.monotonic() >= self._reports_at_s:
-            self._reports_at_s = time.monotonic() + REPORT_S
-            self._bad_at_last_report = self.counts.bad_messages
+        if time.monotonic() >= self._logs_at_s:
+            self._logs_at_s = time.monotonic() + REPORT_S
+            self._bad_at_last_log, self._notices_left = self.counts.bad_messages, NOTICES_LOGGED
             log.info("mqtt_progress", **asdict(self.counts), waiting=len(self._broker.held))
+        # A report to an absent cluster takes seconds. The broker keeps nothing for us until we have subscribed.
+        if self._job is not None and not self._broker.is_starting:
+            if failure := self._cluster_failure or self._broker.failure:
+                self._job.note_waiting(failure)
+            else:
+                self._job.note_working()
+            self._job.report_if_due()
 
-    def _count(self, messages: Sequence[Message], outcome: Outcome) -> None:
-        self.counts.messages += len(messages)
-        self.counts.points += outcome.points
-        for position, reason in sorted(outcome.refused.items()):
+    def _count(self, messages: Sequence[Message], stored: Stored) -> None:
+        for position, reason in sorted(stored.remarks.refused.items()):
+            topic = messages[position].topic[:_TOPIC_SHOWN_CHARACTERS]
             self.counts.bad_messages += 1
-            if self.counts.bad_messages - self._bad_at_last_report <= BAD_MESSAGES_LOGGED:
-                log.warning("mqtt_bad_message", topic=messages[position].topic[:_TOPIC_SHOWN_CHARACTERS], reason=reason)
+            if self.counts.bad_messages - self._bad_at_last_log <= BAD_MESSAGES_LOGGED:
+                log.warning("mqtt_bad_message", topic=topic, reason=reason)
+            if self._job is not None:
+                self._job.note_drop(f"topic {topic}: {reason}")
+        self.counts.points += stored.points
+        self.counts.messages += len(messages)
+        if self._job is not None:
+            self._job.counts = asdict(self.counts)
+            self._job.progress = self._sink.precision.from_ns(messages[-1].arrived_ns)
+
+    def _tell_notices(self, messages: Sequence[Message], stored: Stored) -> None:
+        """A device repeats its habits in each message, so each notice is told once a day."""
+        if time.monotonic() >= self._forgets_at_s or len(self._told) >= _NOTICES_REMEMBERED:
+            self._forgets_at_s = time.monotonic() + NOTICES_REPEAT_S
+            self._told.clear()
+        for (about, subject), (position, text) in stored.remarks.notices.items():
+            if self._notices_left and (about, hash(subject)) not in self._told:
+                self._notices_left -= 1
+                self._told.add((about, hash(subject)))
+                topic = messages[position].topic[:_TOPIC_SHOWN_CHARACTERS]
+                log.warning("mqtt_notice", topic=topic, notice=text)
+                if self._job is not None:
+                    self._job.note_fault(f"topic {topic}: {text}")

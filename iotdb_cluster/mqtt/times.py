@@ -2,31 +2,41 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
 import numpy as np
 import pyarrow as pa
 
+from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.import_export.importer.cells.dates import ORDERS
 from iotdb_cluster.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern, unit_of
 from iotdb_cluster.import_export.importer.layout import shown
-from iotdb_cluster.mqtt.message import BadMessage
+from iotdb_cluster.mqtt.remarks import About
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
 
 _LEAST_EPOCH = 10**8
 """A smaller number is before 1974 in any unit. It is rather the time since the sensor started."""
 _NUMBER = re.compile(r"\d{1,19}(\.\d{1,20})?")
-_ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d")
+_ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d|\d{8}T\d{4}")
+_LEAST_DATE_IN_DIGITS, _END_OF_DATES_IN_DIGITS = 1970 * 10**10, 2200 * 10**10
+"""20251009120000 is a date with a time. As milliseconds, these numbers would be after the year 2500."""
+_FIRST_LIKELY_S = int(datetime(2001, 1, 1, tzinfo=UTC).timestamp())
+"""A clock that was never set starts in 1970, 1980 or 2000."""
+_AHEAD_S = 60
+_FAR_AHEAD_S = 30 * 86_400
+"""Forecasts and prices are for the next days, and a wrong zone is less than a day."""
+_GETS_ARRIVAL = "so the values get the time of their arrival"
 _OTHER_ZONE = timezone(timedelta(hours=1))
 _ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
 _NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
 
 
 def check_time_format(form: str) -> None:
-    """Raise `CommandRefused` for a format that reads no time. It would make every message a bad one, and lose it."""
+    """Raise `CommandRefused` for a format that reads no time. Every message would lose its time."""
     if is_pattern(form) and not _is_valid_pattern(form):
         known = ", ".join([*ORDERS, *UNITS, EXCEL])
         raise CommandRefused(f"--time-format {form!r}: pass one of {known}, or codes such as %d.%m.%Y %H:%M:%S")
@@ -40,17 +50,15 @@ def _is_valid_pattern(pattern: str) -> bool:
     return "%" in pattern
 
 
-def form_of(time: object) -> str:
-    """The `form` of a `TimeReader` for a time in JSON; raises `BadMessage` if the time does not show it."""
-    if type(time) is str:
+def form_of(time: object) -> str | None:
+    """The `form` of a `TimeReader` for a time in JSON. None if the time does not show it."""
+    if isinstance(time, str):
         if _ISO_DATE.match(time):
             return "ymd"
         time = float(time) if _NUMBER.fullmatch(time) else time
     if (type(time) is int or type(time) is float) and time >= _LEAST_EPOCH:
-        return unit_of(time)
-    raise BadMessage(
-        f"the time '{shown(str(time))}' is neither ISO 8601 nor a number since 1970: pass --time-format or --time-key"
-    )
+        return "ymd" if _LEAST_DATE_IN_DIGITS <= time < _END_OF_DATES_IN_DIGITS else unit_of(time)
+    return None
 
 
 class StatedTimes:
@@ -59,20 +67,25 @@ class StatedTimes:
     def __init__(self, zone: tzinfo, precision: Precision) -> None:
         self._zone = zone
         self._precision = precision
-        self._by_form: defaultdict[str, dict[int, str]] = defaultdict(dict)
+        self._by_form: defaultdict[str | None, dict[int, str]] = defaultdict(dict)
 
-    def add(self, row: int, form: str, text: str) -> None:
-        self._by_form[form][row] = text
+    def add(self, row: int, form: str | None, time: object) -> None:
+        text = str(time)
+        self._by_form[form][row] = text if text.isascii() else ascii(text)
 
-    def fill_in(self, times: Times) -> dict[int, str]:
-        """Replace the arrival time of each added row by its stated time. Returns the rows that have none, with why."""
-        refused = {}
+    def read(self, arrivals: Times) -> tuple[Times, Mask, dict[int, str]]:
+        """The time of each row, a mask of the rows that have one, and a notice for each time that cannot be read."""
+        times, is_read, unreadable = arrivals.copy(), np.zeros(len(arrivals), np.bool_), {}
         for form, texts in self._by_form.items():
             rows = np.fromiter(texts, np.intp, len(texts))
-            times[rows], is_bad = self._read(form, list(texts.values()), times[rows])
-            for row in rows[is_bad].tolist():
-                refused[row] = f"'{shown(texts[row])}' is not a time that the cluster can store"
-        return refused
+            if form is not None:
+                times[rows], is_bad = self._read(form, list(texts.values()), arrivals[rows])
+                is_read[rows] = ~is_bad
+            for row in rows[~is_read[rows]].tolist():
+                unreadable[row] = (
+                    f"'{shown(texts[row])}' cannot be read as a time, {_GETS_ARRIVAL}; see --time-format and --time-key"
+                )
+        return times, is_read, unreadable
 
     def _read(self, form: str, texts: Sequence[str], arrivals: Times) -> tuple[Times, np.ndarray]:
         column = pa.array(texts, pa.string())
@@ -97,6 +110,30 @@ class StatedTimes:
         offsets = [self._zone.utcoffset(moment.replace(fold=fold)) or timedelta() for fold in (0, 1)]
         candidates = [local - offset // timedelta(seconds=1) * per_second for offset in offsets]
         return min(candidates, key=lambda time: abs(time - arrival))
+
+
+class TimeCheck:
+    """Finds the times of devices whose clock is not set, or is wrong."""
+
+    def __init__(self, precision: Precision, *, takes_any_time: bool) -> None:
+        self._precision = precision
+        self._takes_any_time = takes_any_time
+
+    def doubts(self, times: Times, arrivals: Times, is_stated: Mask) -> Iterator[tuple[int, About, str]]:
+        """Rows with their notices. The time of a row with `WRONG_TIME` must not be stored."""
+        if self._takes_any_time:
+            return
+        per_second = self._precision.per_second
+        is_wrong = (times < _FIRST_LIKELY_S * per_second) | (times > arrivals + _FAR_AHEAD_S * per_second)
+        is_ahead = times > arrivals + _AHEAD_S * per_second
+        for row in np.flatnonzero(is_stated & (is_wrong | is_ahead)).tolist():
+            time = time_text(int(times[row]), UTC, self._precision)
+            if is_wrong[row]:
+                advice = "set the clock of the device, or pass --any-time if such times are right"
+                yield row, About.WRONG_TIME, f"the time {time} is unlikely, {_GETS_ARRIVAL}; {advice}"
+            else:
+                advice = "check the clock of the device, and --time-zone"
+                yield row, About.TIME_AHEAD, f"the time {time} is in the future; {advice}"
 
 
 class ArrivalTimes:

@@ -1,28 +1,128 @@
 """Collects the values of JSON objects as rows, with the types that the importer would choose."""
 
 import json
+import re
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
+import numpy as np
 import pyarrow as pa
 
-from iotdb_cluster.client.tables.mixed_rows import Field, Shape
+from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows, Shape
 from iotdb_cluster.client.tables.row_builder import PackedRow, RowBuilder, struct_format
 from iotdb_cluster.import_export.importer.cells import values as kind
-from iotdb_cluster.import_export.importer.layout import shown
 from iotdb_cluster.import_export.importer.series_types import type_for
 from iotdb_cluster.mqtt.message import BadMessage
-from iotdb_cluster.types.paths import MAX_PATH_CHARACTERS, check_measurement, node_of
+from iotdb_cluster.types.paths import check_measurement, name_of, node_of
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
 FIELDS_MAX_COUNT = 10_000
-_NUMBER_TYPES = frozenset({int, float})
+NUMBER_TYPES = frozenset({int, float})
 _INT64 = range(-(2**63), 2**63)
 _WORD_MAX_CHARACTERS = 40
 """A longer string is neither a number nor a mark for a missing value."""
 _NOT_PLAIN = kind.DECORATED | kind.COMMA | kind.MAYBE_COMMA
+_PLAIN_DECIMAL = re.compile(r"[-+]?[0-9]{1,15}(?:\.[0-9]+)?")
+_MAY_BE_NUMBER = re.compile(r"[^\w:/]{0,3}[0-9][^:]*")
+
+Value = bool | int | float | str
+
+Spellings = dict[tuple[int, str, object], str]
+"""How a message wrote a value, by the position of the message, the measurement in stored form, and the value."""
+
+
+class Untyped(str):
+    """A string from a format without types, in which `21.5` is a number."""
+
+    __slots__ = ()
+
+
+class Point(NamedTuple):
+    """One value of the message at `position`. `device` and `name` have the stored form."""
+
+    position: int
+    device: str
+    name: str
+    time: int
+    value: Value
+    spelling: str = ""
+    """How the message wrote a number, such as `007` or `1.10`."""
+
+    def as_string(self) -> "Point":
+        if isinstance(self.value, str):
+            return self
+        return self._replace(value=self.spelling or str(self.value).lower().removesuffix(".0"))
+
+
+class Parsed(NamedTuple):
+    value: Value
+    unit: str = ""
+
+
+def is_gap(text: str) -> bool:
+    """True for a mark such as `n/a` or `unavailable`."""
+    return text.strip().lower() in kind.NO_VALUE or (text[:1] == "#" and value_of_text(text) is None)
+
+
+def parse_string(text: str) -> Parsed | None:
+    """The number or boolean in a string such as `236.8`, `21,5` or `21.5 °C`. `1,002` has two meanings, so none."""
+    if len(text) > _WORD_MAX_CHARACTERS:
+        return None
+    text = text.strip()
+    if _PLAIN_DECIMAL.fullmatch(text):
+        return Parsed(float(text))
+    if text.lower() in ("true", "false"):
+        return Parsed(text.lower() == "true")
+    return _decorated_number(text) if _MAY_BE_NUMBER.fullmatch(text) and text.isprintable() else None
+
+
+@lru_cache(maxsize=4096)
+def _decorated_number(text: str) -> Parsed | None:
+    column, units = pa.array([text], pa.string()), list[str]()
+    kinds = int(kind.kinds_of(column, (), units)[0])
+    if not kinds & kind.NUMBERS or kinds & (kind.TEXT | kind.MAYBE_COMMA | kind.BY_POINTS | kind.BEYOND_INT64):
+        return None
+    reading = kind.Reading("DOUBLE", "," if kinds & kind.COMMA else ".", has_unit=True)
+    values, _ = kind.values_of(column, pa.int64() if kinds & kind.BEYOND_DOUBLE else pa.float64(), reading, ())
+    return None if values.null_count else Parsed(values[0].as_py(), "".join(units))
+
+
+def points_of(rows: MixedRows, positions: Sequence[int]) -> Iterator[Point]:
+    """The values of rows. `positions` has the message of each row."""
+    fields, *cells = rows.cells()
+    for row, place, at in zip(*cells, strict=True):
+        yield point_at(rows, row, fields[place], at, positions[row])
+
+
+def point_at(rows: MixedRows, row: int, field: Field, at: int, position: int) -> Point:
+    number = rows.numbers[at]
+    value: Value = int(number)
+    if field.data_type is DataType.TEXT:
+        value = rows.texts[int(number)].decode()
+    elif field.data_type is DataType.BOOLEAN:
+        value = bool(number)
+    elif field.data_type in (DataType.FLOAT, DataType.DOUBLE):
+        value = float(number.view(np.float64))
+    return Point(position, rows.devices[row], field.name, int(rows.times[row]), value)
+
+
+def rows_of(points: Sequence[Point]) -> MixedRows:
+    """A row for each point."""
+    collector = RowCollector()
+    for each in points:
+        collector.add_row(each.device, collector.row_of({name_of(each.name): each.value}))
+    return collector.rows_at(np.array([each.time for each in points], np.int64))
+
+
+def type_of(value: object) -> DataType:
+    """Whole numbers are DOUBLE, too, because the next message may have 70.5 where this one has 70."""
+    if type(value) is bool:
+        return DataType.BOOLEAN
+    if type(value) is float or (type(value) is int and abs(value) <= EXACT_IN_DOUBLE):
+        return DataType.DOUBLE
+    return DataType.INT64 if type(value) is int and value in _INT64 else DataType.TEXT
 
 
 def value_of_text(text: str) -> object:
@@ -54,10 +154,10 @@ class RowCollector(RowBuilder):
         self._numeric_shapes: dict[tuple[str, ...], int] = {}
         self._shape_numbers: dict[Shape, int] = {}
 
-    def row_of(self, record: Mapping[str, Any]) -> PackedRow | None:
-        """Convert an object without adding it. None if it has no value. Raises `BadMessage` or `PathIllegal`."""
+    def row_of(self, record: Mapping[str, Any]) -> PackedRow:
+        """Convert at least one value, by name, without adding the row. Raises `BadMessage` or `PathIllegal`."""
         values = record.values()
-        is_numeric = _NUMBER_TYPES.issuperset(map(type, values))
+        is_numeric = NUMBER_TYPES.issuperset(map(type, values))
         if not (values and is_numeric and min(values) >= -EXACT_IN_DOUBLE and max(values) <= EXACT_IN_DOUBLE):
             return self._mixed_row(record)
         # Most objects have only ordinary numbers. These need no work for each value.
@@ -66,25 +166,18 @@ class RowCollector(RowBuilder):
             number = self._numeric_shapes[keys] = self._number_of([(key, DataType.DOUBLE) for key in keys])
         return PackedRow(number, struct.pack(f"{len(keys)}d", *values))
 
-    def _mixed_row(self, record: Mapping[str, Any]) -> PackedRow | None:
+    def _mixed_row(self, record: Mapping[str, Any]) -> PackedRow:
         fields, numbers = [], []
-        for key, value in _flattened(record, ""):
+        for key, value in record.items():
             data_type, number = self._typed(value)
             fields.append((key, data_type))
             numbers.append(number)
-        if not fields:
-            return None
         packed = struct.pack(struct_format([data_type for _, data_type in fields]), *numbers)
         return PackedRow(self._number_of(fields), packed)
 
-    def _typed(self, value: object) -> tuple[DataType, float]:
-        """Whole numbers are DOUBLE, too, because the next message may have 70.5 where this one has 70."""
-        if type(value) is bool:
-            return DataType.BOOLEAN, value
-        if type(value) is float or (type(value) is int and abs(value) <= EXACT_IN_DOUBLE):
-            return DataType.DOUBLE, value
-        if type(value) is int and value in _INT64:
-            return DataType.INT64, value
+    def _typed(self, value: Any) -> tuple[DataType, float]:
+        if (data_type := type_of(value)) is not DataType.TEXT:
+            return data_type, value
         text = value if type(value) is str else json.dumps(value, ensure_ascii=False)
         return DataType.TEXT, self.add_text(text)
 
@@ -93,23 +186,7 @@ class RowCollector(RowBuilder):
             raise BadMessage(f"an object has {len(fields):,} values, but at most {FIELDS_MAX_COUNT:,} are allowed")
         shape = tuple(Field(node_of(key), data_type) for key, data_type in fields)
         if shape not in self._shape_numbers:
-            seen = set()
             for each in shape:
                 check_measurement(each.name)
-                if each.name in seen:
-                    raise BadMessage(f"two values would become the measurement '{shown(each.name)}'")
-                seen.add(each.name)
             self._shape_numbers[shape] = self.add_shape(shape)
         return self._shape_numbers[shape]
-
-
-def _flattened(record: Mapping[str, Any], above: str) -> Iterator[tuple[str, object]]:
-    """The values that are not null. The keys of inner objects are joined with `_`."""
-    for key, value in record.items():
-        if type(value) is not dict:
-            if value is not None:
-                yield above + key, value
-        elif len(above) + len(key) > MAX_PATH_CHARACTERS:
-            raise BadMessage(f"the keys from '{shown(above + key)}' on are too long for a path")
-        else:
-            yield from _flattened(value, f"{above}{key}_")

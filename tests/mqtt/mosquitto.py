@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion
 
+from iotdb_cluster.mqtt.broker import PROTOCOLS
 from tests.process.conftest import wait_for
 
 PROGRAM = shutil.which("mosquitto") or shutil.which("mosquitto", path="/usr/sbin")
@@ -61,9 +62,9 @@ class Mosquitto:
         self.kill()
 
     @contextmanager
-    def publisher(self):
+    def publisher(self, protocol="3.1.1"):
         """A client that connects again by itself, and then repeats what the broker has not acknowledged."""
-        client, connected = Client(CallbackAPIVersion.VERSION2), threading.Event()
+        client, connected = Client(CallbackAPIVersion.VERSION2, protocol=PROTOCOLS[protocol]), threading.Event()
         client.on_connect = lambda *_: connected.set()
         client.reconnect_delay_set(1, 1)
         client.connect("127.0.0.1", self.port)

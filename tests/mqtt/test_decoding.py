@@ -9,33 +9,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.mqtt.decoder import Decoder, Mapping
-from iotdb_cluster.mqtt.message import PAYLOAD_MAX_BYTES, Message
-from iotdb_cluster.mqtt.sinks import PrintingSink
-from iotdb_cluster.mqtt.topics import Template, check_filter, without_share
+from iotdb_cluster.mqtt.decoder import Decoder
+from iotdb_cluster.mqtt.mapping import Mapping
+from iotdb_cluster.mqtt.message import PAYLOAD_MAX_BYTES
+from iotdb_cluster.mqtt.remarks import About
+from iotdb_cluster.mqtt.topics import Template, check_filter, without_covered, without_share
 from iotdb_cluster.types.precision import Precision
-
-NOW_NS = 1_800_000_000 * 10**9
-NOW = "2027-01-15T08:00:00.000Z"
-THEN = "2023-11-14T22:13:20.000Z"
-"""The second 1,700,000,000."""
-
-
-def message(payload, topic="hall/a", *, at_ns=NOW_NS, is_retained=False):
-    data = payload if isinstance(payload, bytes) else payload.encode()
-    return Message(topic, data, at_ns, is_retained)
-
-
-def printed(*messages, prefix="root.p", **mapping):
-    lines = []
-    decoded = Decoder(Mapping(prefix, **mapping), Precision.MS).decode(messages)
-    PrintingSink(prefix, UTC, lines.append).store(messages, decoded)
-    return [" ".join(line.partition(" -> ")[2].split()) for line in lines]
+from tests.mqtt.messages import NOW, NOW_NS, THEN, message, notices, printed
 
 
 def times_of(decoder, *messages):
     decoded = decoder.decode(messages)
-    assert {} == decoded.refused
+    assert {} == decoded.remarks.refused
     return [time for batch in (*decoded.records, *decoded.lines) for time in batch.rows.times.tolist()]
 
 
@@ -57,7 +42,18 @@ def times_of(decoder, *messages):
         (" +21.5\n", [f"root.p.hall.a {NOW} DOUBLE 21.5"]),
         ("True", [f"root.p.hall.a {NOW} BOOLEAN true"]),
         ("door open", [f"root.p.hall.a {NOW} TEXT door open"]),
-        ('"none"', [f"root.p.hall.a {NOW} TEXT none"]),
+        ('"none"', ["nothing: it has no value"]),
+        ('{"v": "unavailable", "w": "", "x": 1}', [f"root.p.hall.a.x {NOW} DOUBLE 1.0"]),
+        (
+            '{"a": nan, "b": -nan, "c": -inf, "s": "nan inf"}',
+            [f"root.p.hall.a.c {NOW} DOUBLE -inf", f"root.p.hall.a.s {NOW} TEXT nan inf"],
+        ),
+        ("21.5\0", [f"root.p.hall.a {NOW} DOUBLE 21.5"]),
+        ("[1, 2]", [f"root.p.hall.a {NOW} TEXT [1, 2]"]),
+        ("temp=21.5 hum=40", [f"root.p.hall.a {NOW} TEXT temp=21.5 hum=40"]),
+        ("temp=21.5,hum=40 bat=3", [f"root.p.hall.a {NOW} TEXT temp=21.5,hum=40 bat=3"]),
+        ("Wifi state=failed", [f"root.p.hall.a {NOW} TEXT Wifi state=failed"]),
+        ("Error code=5 at boot", [f"root.p.hall.a {NOW} TEXT Error code=5 at boot"]),
         ("007", [f"root.p.hall.a {NOW} TEXT 007"]),
         ("1,002", [f"root.p.hall.a {NOW} TEXT 1,002"]),
         ("unavailable", ["nothing: it has no value"]),
@@ -68,8 +64,8 @@ def times_of(decoder, *messages):
             [f"root.p.d.a {THEN} DOUBLE 1.5", f"root.p.d.b {THEN} TEXT x"],
         ),
         (
-            '[{"device": "root.p.d", "timestamps": [1700000000000, 0], "measurements": ["a"], "values": [[1], [2]]}]',
-            [f"root.p.d.a {THEN} DOUBLE 1.0", "root.p.d.a 1970-01-01T00:00:00.000Z DOUBLE 2.0"],
+            '[{"device":"root.p.d","timestamps":[1700000000000,1700000000001],"measurements":["a"],"values":[[1],[2]]}]',
+            [f"root.p.d.a {THEN} DOUBLE 1.0", "root.p.d.a 2023-11-14T22:13:20.001Z DOUBLE 2.0"],
         ),
         (
             "press,line=a n=7i 1700000000000000000\npress,line=b n=8i",
@@ -84,7 +80,8 @@ def test_payloads(payload, expected):
 @pytest.mark.parametrize(
     "time",
     [1700000000, 1700000000.0, 1700000000000, 1700000000000000, 1700000000000000000, "1700000000"]
-    + ["2023-11-14T22:13:20Z", "2023-11-14T23:13:20+01:00", "2023-11-14 23:13:20"],
+    + ["2023-11-14T22:13:20Z", "2023-11-14T23:13:20+01:00", "2023-11-14 23:13:20"]
+    + ["20231114231320", 20231114231320, "20231114T221320Z"],
 )
 def test_times(time):
     other = message('{"ts": "2023-11-14T22:13:20Z", "v": 1}')
@@ -139,13 +136,7 @@ def test_a_retained_message_counts_only_with_a_time():
         ('{"v": ', "is not JSON"),
         (b"\xff\x00", "not UTF-8"),
         (b" " * (PAYLOAD_MAX_BYTES + 1), "more than 1,048,576 bytes"),
-        ("[1, 2]", "other things than objects"),
         ("[" * 100_000, "is not JSON"),
-        ('{"ts": 86400, "v": 1}', "--time-key"),
-        ('{"ts": "01/02/2024", "v": 1}', "--time-format"),
-        ('{"ts": "2024-02-30T10:00:00Z", "v": 1}', "is not a time"),
-        ('{"ts": 1e300, "v": 1}', "is not a time"),
-        ('{"a": {"b": 1}, "a_b": 2}', "the measurement 'a_b'"),
         ('{"": 1}', "empty node"),
         ('{"v": "\\ud800"}', "surrogate"),
         (json.dumps({str(key): 1 for key in range(10_001)}), "at most 10,000"),
@@ -161,22 +152,176 @@ def test_a_bad_message_is_named_and_leaves_the_others_alone(payload, words):
     assert [f"root.p.m.v {THEN} TEXT x", f"root.p.hall.a.v {THEN} DOUBLE 1.0"] == others
 
 
-@pytest.mark.parametrize("bad", ['{"ts": 5, "v": 2}', '{"": 2}', '{"v": "\\ud800"}'])
+@pytest.mark.parametrize("bad", ["5", '{"": 2}', '{"v": "\\ud800"}'])
 def test_a_bad_object_leaves_the_others_of_its_list_alone(bad):
     *points, verdict = printed(message(f'[{{"ts": 1700000000, "v": 1}}, {bad}, {{"v": 3}}]'))
     assert [f"root.p.hall.a.v {THEN} DOUBLE 1.0", f"root.p.hall.a.v {NOW} DOUBLE 3.0"] == points
     assert verdict.startswith("bad: ")
 
 
+@pytest.mark.parametrize(
+    ("payload", "words"),
+    [
+        ('{"": 2, "a_b": 1}', "empty node"),
+        ('{"s": "\\ud800", "a_b": 1}', "surrogate"),
+        ('{"a": {"b": 1}, "a_b": 2}', "the measurement 'a_b'"),
+        ('{"a_b": 2, "a_b": 1}', "the key 'a_b' twice"),
+    ],
+)
+def test_a_bad_key_leaves_the_others_of_its_object_alone(payload, words):
+    point, verdict = printed(message(payload))
+    assert f"root.p.hall.a.a_b {NOW} DOUBLE 1.0" == point
+    assert verdict.startswith("bad: ") and words in verdict
+
+
+@pytest.mark.parametrize(
+    ("payload", "words"),
+    [
+        ('{"Time": "1970-01-01T00:00:13", "v": 1}', "1970-01-01T00:00:13.000Z is unlikely"),
+        ('{"Time": "2000-01-01T00:00:13", "v": 1}', "--any-time"),
+        ('{"time": 186400123, "v": 1}', "1975"),
+        ('{"timestamp": 2463457000, "v": 1}', "2048"),
+        ('{"ts": 86400, "v": 1}', "--time-key"),
+        ('{"ts": "01/02/2024", "v": 1}', "--time-format"),
+        ('{"ts": "2024-02-30T10:00:00Z", "v": 1}', "cannot be read"),
+        ('{"ts": 1e300, "v": 1}', "cannot be read"),
+        ('{"device": "root.p.hall.a", "timestamp": 0, "measurements": ["v"], "values": [1]}', "1970"),
+        ("hall,k=a v=1 13", "1970"),
+    ],
+)
+def test_a_time_that_cannot_be_right_gives_way_to_the_arrival(payload, words):
+    assert [f"root.p.hall.a.v {NOW} DOUBLE 1.0"] == printed(message(payload))
+    (notice,) = notices(message(payload))
+    assert words in notice
+    assert ["nothing: it is retained, and has no time"] == printed(message(payload, is_retained=True))
+
+
+def test_an_option_keeps_any_time():
+    sent, options = message('{"ts": 13, "v": 1}'), {"time_format": "s", "takes_any_time": True}
+    assert ["root.p.hall.a.v 1970-01-01T00:00:13.000Z DOUBLE 1.0"] == printed(sent, **options)
+    assert [] == notices(sent, **options)
+
+
+def test_a_time_that_is_some_hours_ahead_is_kept_with_a_notice():
+    sent = message('{"ts": "2027-01-15T10:00:00", "v": 1}')
+    assert ["root.p.hall.a.v 2027-01-15T10:00:00.000Z DOUBLE 1.0"] == printed(sent)
+    assert "--time-zone" in notices(sent)[0]
+
+
+@pytest.mark.parametrize("key", ["params.ts", "params_ts"])
+def test_the_key_of_the_time_may_be_an_inner_one(key):
+    sent = message('{"params": {"ts": 1700000000.0, "v": 1}}')
+    assert [f"root.p.hall.a.params_v {THEN} DOUBLE 1.0"] == printed(sent, time_keys=[key])
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"time_keys": ["at"]}, "--time-key 'at'"),
+        ({"device_keys": ["id"]}, "--device-key 'id'"),
+        ({"measurement_key": "tag"}, "--measurement-key 'tag'"),
+    ],
+)
+def test_a_missing_key_is_reported_and_costs_no_value(options, words):
+    assert [f"root.p.hall.a.v {NOW} DOUBLE 1.0"] == printed(message('{"v": 1}'), **options)
+    assert words in notices(message('{"v": 1}'), **options)[0]
+
+
+def test_an_empty_time_key_asks_for_the_arrival():
+    assert [f"root.p.hall.a.time {NOW} DOUBLE 35.0"] == printed(message('{"time": 35}'), time_keys=[""])
+    assert [] == notices(message('{"time": 35}'), time_keys=[""])
+
+
+TAGS = '[{"id": "speed", "v": 7, "ts": 1700000000}, {"id": "load", "v": 3, "ts": 1700000000}]'
+
+
+@pytest.mark.parametrize(
+    ("payload", "options", "expected"),
+    [
+        (TAGS, {"device_keys": ["id"]}, [f"a.speed.v {THEN} DOUBLE 7.0", f"a.load.v {THEN} DOUBLE 3.0"]),
+        (TAGS, {"measurement_key": "id"}, [f"a.speed {THEN} DOUBLE 7.0", f"a.load {THEN} DOUBLE 3.0"]),
+        ('{"from": {"id": 5}, "t": 1}', {"device_keys": ["from.id"]}, [f"a.`5`.t {NOW} DOUBLE 1.0"]),
+        (
+            '{"dev": "x", "ts": 1700000000, "bat": 3, "data": [{"t": 1}, {"ts": 1800000000, "t": 2}]}',
+            {"row_keys": ["data"], "device_keys": ["dev"]},
+            [f"a.x.bat {THEN} DOUBLE 3.0", f"a.x.t {THEN} DOUBLE 1.0", f"a.x.t {NOW} DOUBLE 2.0"],
+        ),
+        (
+            '{"p": [18, null, 22], "gw": [{"rssi": -7}]}',
+            {"splits_lists": True},
+            [f"a.p_0 {NOW} DOUBLE 18.0", f"a.p_2 {NOW} DOUBLE 22.0", f"a.gw_0_rssi {NOW} DOUBLE -7.0"],
+        ),
+        ("[1, 2]", {"splits_lists": True}, [f"a_0 {NOW} DOUBLE 1.0", f"a_1 {NOW} DOUBLE 2.0"]),
+        (str(33 * [1]), {"splits_lists": True}, [f"a {NOW} TEXT {33 * [1]}"]),
+        (
+            'ts=1700000000 t=21.5,s="a b";on=true',
+            {"splits_strings": True},
+            [f"a.t {THEN} DOUBLE 21.5", f"a.s {THEN} TEXT a b", f"a.on {THEN} BOOLEAN true"],
+        ),
+        ("Battery level=85", {"reads_line_protocol": False}, [f"a {NOW} TEXT Battery level=85"]),
+        (
+            '{"volt": "236,8 V", "id": "007"}',
+            {"numeric_names": ["v*"]},
+            [f"a.volt {NOW} DOUBLE 236.8", f"a.id {NOW} TEXT 007"],
+        ),
+    ],
+)
+def test_options(payload, options, expected):
+    assert [f"root.p.hall.{each}" for each in expected] == printed(message(payload), **options)
+
+
+@pytest.mark.parametrize(
+    ("payload", "option"),
+    [
+        ('{"volt": "236.8"}', "--numeric 'volt'"),
+        ("21,5", "--numeric 'a'"),
+        ("21.5 °C", "--numeric 'a'"),
+        ('{"p": [18, 20]}', "--split-lists"),
+        ('{"in": {"data": [{"t": 1}]}}', "--rows 'in_data'"),
+        ("temp=21.5 hum=40", "--split-strings"),
+    ],
+)
+def test_numbers_that_stay_in_a_string_get_a_notice_with_the_option(payload, option):
+    (notice,) = notices(message(payload))
+    assert option in notice
+
+
+@pytest.mark.parametrize("payload", [TAGS, "m v=7 1700000000\nm v=3 1700000000"])
+def test_a_message_that_overwrites_its_own_readings_is_bad(payload):
+    verdict = printed(message(payload))[-1]
+    assert verdict.startswith("bad: it has several values of") and "--device-key" in verdict
+
+
+def test_a_message_that_overwrites_the_one_before_it_gets_a_notice_unless_it_is_equal():
+    decoder = Decoder(Mapping("root.p"), Precision.MS)
+    sent = [message(json.dumps({"ts": 1700000000, "id": number})) for number in (5, 5, 9)]
+    found = [list(decoder.decode([each]).remarks.notices) for each in sent]
+    assert [[], [], [(About.SAME_TIME, "root.p.hall.a")]] == found
+
+
 KEYS = st.sampled_from(["ts", "v", "device", "measurements", "values", "timestamp", "timestamps"]) | st.text(max_size=3)
 ATOMS = st.none() | st.booleans() | st.integers() | st.floats() | st.text() | st.sampled_from(["root.p.d", "1e999"])
 VALUES = st.recursive(ATOMS, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(KEYS, inner), max_leaves=12)
 PAYLOADS = VALUES.map(json.dumps) | st.binary() | st.text('m ,=v1.+-ei"\\\n%$')
+OPTIONS = st.fixed_dictionaries(
+    {},
+    optional={
+        "device_keys": st.lists(KEYS, max_size=2),
+        "measurement_key": KEYS,
+        "row_keys": st.lists(KEYS, max_size=2),
+        "numeric_names": st.just(["*"]),
+        "splits_lists": st.booleans(),
+        "splits_strings": st.booleans(),
+        "takes_any_time": st.booleans(),
+        "time_format": st.sampled_from(["s", "ns", "dmy", "excel", "%Y %j"]),
+        "zone": st.just(ZoneInfo("Europe/Berlin")),
+    },
+)
 
 
-@given(st.lists(st.builds(message, PAYLOADS, st.text("a/.`*\0", max_size=6)), max_size=4))
-def test_every_message_gets_a_verdict(messages):
-    assert len(printed(*messages)) >= len(messages)
+@given(st.lists(st.builds(message, PAYLOADS, st.text("a/.`*\0", max_size=6)), max_size=4), OPTIONS)
+def test_every_message_gets_a_verdict(messages, options):
+    assert len(printed(*messages, **options)) >= len(messages)
 
 
 @pytest.mark.parametrize(
@@ -216,3 +361,16 @@ def test_a_wrong_filter_is_refused(text):
 
 def test_a_shared_filter_without_its_group():
     assert ["hall/#", "hall/#"] == [without_share("$share/g/hall/#"), without_share("hall/#")]
+
+
+@pytest.mark.parametrize(
+    ("filters", "kept"),
+    [
+        (["a/+/t", "a/#", "a", "a/#"], ["a/#"]),
+        (["a/+", "a/b", "a/b/c", "+/b"], ["a/+", "a/b/c", "+/b"]),
+        (["a/+", "a/#"], ["a/#"]),
+        (["#", "$SYS/load", "$share/g/a"], ["#", "$SYS/load", "$share/g/a"]),
+    ],
+)
+def test_a_filter_that_another_one_covers_is_left_out(filters, kept):
+    assert kept == without_covered(filters)

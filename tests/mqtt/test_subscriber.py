@@ -7,14 +7,18 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import pytest
+from paho.mqtt.packettypes import PacketTypes
+from paho.mqtt.properties import Properties
 from structlog.testing import capture_logs
 
+from iotdb_cluster.client import jobs
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, StatusError
+from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, StatusError, Unsupported
 from iotdb_cluster.mqtt import broker as broker_module
 from iotdb_cluster.mqtt import subscriber as subscriber_module
 from iotdb_cluster.mqtt.broker import Broker, BrokerSettings
-from iotdb_cluster.mqtt.decoder import Mapping
+from iotdb_cluster.mqtt.mapping import Mapping
+from iotdb_cluster.mqtt.session import SubscriberSession
 from iotdb_cluster.mqtt.sinks import ClusterSink
 from iotdb_cluster.mqtt.subscriber import BAD_MESSAGES_LOGGED, Subscriber
 from tests.certificates import issued
@@ -49,6 +53,7 @@ def mosquitto(tmp_path):
 def events(monkeypatch):
     monkeypatch.setattr(subscriber_module, "POLL_S", 0.02)
     monkeypatch.setattr(broker_module, "RECONNECT_S", 0.02)
+    monkeypatch.setattr(jobs, "SOON_S", 0)
     with capture_logs() as captured:
         yield lambda name: [each for each in captured if each["event"] == name]
 
@@ -56,11 +61,13 @@ def events(monkeypatch):
 @pytest.fixture
 def subscribe(node, mosquitto, events):
     @contextmanager
-    def run(user="root", password="root", *, topic="#", client_id="one", protocol="5"):
-        broker = Broker(BrokerSettings("127.0.0.1", mosquitto.port, [topic], client_id, protocol))
+    def run(user="root", password="root", *, topic="#", client_id="one", protocol="5", is_job=False):
+        broker = Broker(BrokerSettings("127.0.0.1", mosquitto.port, topic.split(), client_id, protocol))
         stop, before = threading.Event(), len(events("broker_subscribed"))
-        with closing(Session([node.client_address], user, password)) as session, ThreadPoolExecutor(1) as thread:
-            subscriber = Subscriber(broker, Mapping("root.p"), ClusterSink(session, "root.p"), stop.is_set)
+        session = SubscriberSession([node.client_address], user, password)
+        job = jobs.JobReporter(session, "mqtt", client_id, interval_s=20) if is_job else None
+        with closing(session), ThreadPoolExecutor(1) as thread:
+            subscriber = Subscriber(broker, Mapping("root.p"), ClusterSink(session, "root.p"), stop.is_set, job)
             running = thread.submit(subscriber.run)
             try:
                 wait_for(lambda: len(events("broker_subscribed")) > before, "it has subscribed")
@@ -97,14 +104,17 @@ def test_the_session_keeps_what_is_published_while_the_subscriber_is_away(root, 
     assert ["open"] == [value for _, value in rows(root, "SELECT door FROM root.p.hall")]
 
 
-def test_a_value_that_does_not_fit_costs_only_itself(root, mosquitto, subscribe, events):
+def test_a_value_that_does_not_fit_gets_a_second_series_and_one_notice(root, mosquitto, subscribe, events):
     root.execute("CREATE TIMESERIES root.p.d.n WITH DATATYPE=INT32")
     with subscribe() as subscriber:
-        sent = [reading(1, n=70, v=1), reading(2, n="broken", v=2), reading(3, n=72, v=3)]
-        mosquitto.publish(*[("d", each) for each in sent], ("d/v", reading(4)))
-        wait_for_messages(subscriber, 4)
-    assert [(T + 1, 70, 1.0), (T + 2, None, 2.0), (T + 3, 72, 3.0)] == rows(root, "SELECT n, v FROM root.p.d")
-    assert ["d", "d/v"] == [each["topic"] for each in events("mqtt_bad_message")]
+        for number, value in enumerate([70, "broken", "72", "still broken"], 1):
+            mosquitto.publish(("d", reading(number, n=value)))
+            wait_for_messages(subscriber, number)
+    expected = [(T + 1, 70, None), (T + 2, None, "broken"), (T + 3, 72, None), (T + 4, None, "still broken")]
+    assert expected == rows(root, "SELECT n, n__text FROM root.p.d")
+    (notice,) = events("mqtt_notice")
+    assert notice["notice"].startswith("root.p.d.n__text takes values of root.p.d.n")
+    assert [] == events("mqtt_bad_message")
 
 
 def test_bad_messages_are_all_counted_and_acknowledged_but_only_some_are_logged(root, mosquitto, subscribe, events):
@@ -178,13 +188,92 @@ def test_two_subscribers_share_a_subscription(root, mosquitto, subscribe):
     assert [(40,)] == rows(root, "SELECT count(v) FROM root.p.d")
 
 
-def test_a_retained_message_without_a_time_is_stored_once(root, mosquitto, subscribe):
-    with subscribe() as subscriber:
-        mosquitto.publish(("d/v", "1"), retain=True)
+@pytest.mark.parametrize("protocol", ["5", "3.1.1"])
+def test_a_retained_message_is_stored_once_and_undoes_no_correction(root, mosquitto, subscribe, protocol):
+    mosquitto.publish(("d", reading(1, v=999)), retain=True)
+    with subscribe(protocol=protocol, topic="d d/w") as subscriber:
+        mosquitto.publish(("d/w", "1"), retain=True)
+        wait_for_messages(subscriber, 2)
+    assert [(T + 1, 999)] == rows(root, "SELECT v FROM root.p.d")
+    root.insert_row("root.p.d", T + 1, ["v"], [21.5])
+    with subscribe(protocol=protocol) as subscriber:
+        mosquitto.publish(("d", reading(2)))
+        wait_for(lambda: subscriber.counts.points, "a later message is stored")
+    assert [(T + 1, 21.5), (T + 2, 2)] == rows(root, "SELECT v FROM root.p.d")
+    assert [(1,)] == rows(root, "SELECT count(w) FROM root.p.d")
+
+
+@pytest.mark.parametrize("protocol", ["5", "3.1.1"])
+def test_overlapping_filters_store_a_message_once_also_if_the_session_has_them(root, mosquitto, subscribe, protocol):
+    def publish_equal_values(count):
+        mosquitto.publish(*count * [("c/a/t", "10")], ("c/end/t", "1"))
+
+    def wait_for_ends(count):
+        wait_for(lambda: [(count,)] == rows(root, "SELECT count(t) FROM root.p.c.end"), "all are stored")
+
+    root.execute("CREATE DATABASE root.p")
+    with subscribe(protocol=protocol, topic="c/+/t c/a/#"):
+        publish_equal_values(3)
+        wait_for_ends(1)
+    publish_equal_values(4)
+    with subscribe(protocol=protocol, topic="c/#"):
+        publish_equal_values(5)
+        wait_for_ends(3)
+    assert [(12,)] == rows(root, "SELECT count(t) FROM root.p.c.a")
+
+
+def test_no_property_of_a_message_blocks_it(root, mosquitto, subscribe):
+    properties = Properties(PacketTypes.PUBLISH)
+    properties.UserProperty = [("file", "\ufeffnotes"), ("file", "")]
+    properties.ContentType, properties.ResponseTopic, properties.CorrelationData = "\ufeff", "back", b"\x0b\xff"
+    properties.PayloadFormatIndicator, properties.MessageExpiryInterval = 1, 3_600
+    with subscribe() as subscriber, mosquitto.publisher(protocol="5") as publisher:
+        publisher.publish("d", reading(1), qos=1, properties=properties)
+        publisher.publish("d", reading(2), qos=0)
+        wait_for_messages(subscriber, 2)
+    assert [(T + 1, 1), (T + 2, 2)] == rows(root, "SELECT v FROM root.p.d")
+
+
+def test_the_cluster_lists_a_subscriber_with_its_troubles(root, mosquitto, subscribe):
+    def wait_for_state(state):
+        def job():
+            with root.query("SHOW JOBS") as result:
+                found = [dict(zip(result.columns, row, strict=True)) for row in result]
+            return next((each for each in found if each["State"] == state), None)
+
+        wait_for(job, f"the job is {state}")
+        return job()
+
+    root.execute("CREATE USER collector 'a long password'")
+    with subscribe("collector", "a long password", is_job=True) as subscriber:
+        job = wait_for_state("WORKING")
+        assert ("mqtt", "one", "collector") == (job["Kind"], job["Name"], job["User"])
+        mosquitto.publish(("d", reading(1, v="007")))
+        assert "root.p" in wait_for_state("WAITING")["Reason"]
+        root.execute("CREATE DATABASE root.p")
+        root.execute("GRANT WRITE ON root.p.** TO USER collector")
+        job = wait_for_state("WORKING")
+        assert job["Progress"] is not None and "--numeric 'v'" in job["LastFault"]
+        mosquitto.stop()
+        assert "the broker" in wait_for_state("WAITING")["Reason"]
+        mosquitto.start()
+        mosquitto.publish(("d/x", "{"))
+        job = wait_for_state("DROPPING")
+        assert job["LastDrop"].startswith("topic d/x: '{' is not JSON")
+        assert f"messages={subscriber.counts.messages}" in job["Counts"] and "bad_messages=1" in job["Counts"]
+    root.execute("DROP JOB mqtt 'one' OF USER collector")
+    root.execute("DROP USER collector")
+
+
+def test_a_cluster_without_jobs_gets_the_points(root, mosquitto, subscribe, events, monkeypatch):
+    def refuse(*_, **__):
+        raise Unsupported("the cluster is too old")
+
+    monkeypatch.setattr(Session, "report_job", refuse)
+    with subscribe(is_job=True) as subscriber:
+        mosquitto.publish(("d", reading(1)))
         wait_for_messages(subscriber, 1)
-    with subscribe() as subscriber:
-        wait_for_messages(subscriber, 1)
-    assert [(1,)] == rows(root, "SELECT count(v) FROM root.p.d")
+    assert ([(T + 1, 1)], 1) == (rows(root, "SELECT v FROM root.p.d"), len(events("job_not_reported")))
 
 
 def test_a_broker_that_has_lost_the_session_is_reported(root, mosquitto, subscribe, events):

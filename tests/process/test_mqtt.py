@@ -69,10 +69,13 @@ def test_wrong_options_are_refused(arguments, words):
 
 
 def test_a_dry_run_needs_no_cluster_and_ends_cleanly(tmp_path):
+    port, no_node = free_ports(2)
+    options = ["--topic", "$share/g/hall/#", "--dry-run", "--node", f"127.0.0.1:{no_node}"]
     with (
-        Mosquitto(tmp_path / "broker", *free_ports(1)) as mosquitto,
-        Command(tmp_path, mosquitto.url, "--topic", "$share/g/hall/#", "--dry-run").running() as command,
+        Mosquitto(tmp_path / "broker", port) as mosquitto,
+        Command(tmp_path, mosquitto.url, *options).running() as command,
     ):
+        command.wait_for("mqtt_dry_run_without_cluster")
         mosquitto.publish(("hall/kiln-1", '{"time": "2024-02-01T10:00:00Z", "t": 812}'))
         command.wait_for("hall/kiln-1 -> root.plant.hall.`kiln-1`.t  2024-02-01T10:00:00.000Z  DOUBLE  812.0")
         command.process.terminate()

@@ -1,0 +1,34 @@
+"""Recognises the copies of a message that a broker sends for overlapping filters (MQTT 5.0, section 3.3.4).
+
+The session may have filters of earlier runs, and a backlog that only those have matched. So no filter can be the one
+that counts. Instead, a copy is an equal message that follows on the same topic, for another subscription.
+"""
+
+import zlib
+
+_TOPICS_MAX_COUNT = 20_000
+_IDENTIFIER_MAX = 2**28 - 1
+_WITHOUT_IDENTIFIER = frozenset({0})
+"""Stands for the subscriptions of releases before 0.5.0."""
+
+
+def identifier_of(topic_filter: str) -> int:
+    """The same in each run, so that it differs from those of the earlier filters in the session."""
+    return zlib.crc32(topic_filter.encode()) % _IDENTIFIER_MAX + 1
+
+
+class CopyDetector:
+    """For one connection."""
+
+    def __init__(self) -> None:
+        self._last: dict[int, tuple[int, frozenset[int]]] = {}
+        """By the hash of a topic: the hash of its last payload, and the subscriptions that have delivered it."""
+
+    def is_copy(self, topic: str, payload: bytes, subscriptions: frozenset[int]) -> bool:
+        key, content, subscriptions = hash(topic), hash(payload), subscriptions or _WITHOUT_IDENTIFIER
+        last_content, delivered = self._last.pop(key, (None, subscriptions))
+        is_copy = content == last_content and delivered.isdisjoint(subscriptions)
+        if len(self._last) >= _TOPICS_MAX_COUNT:
+            self._last.clear()
+        self._last[key] = (content, delivered | subscriptions if is_copy else subscriptions)
+        return is_copy

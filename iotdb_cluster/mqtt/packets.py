@@ -1,0 +1,85 @@
+"""Reads the packets in which a broker delivers messages (MQTT 5.0, section 3.3).
+
+paho refuses some legal properties, such as a string with U+FEFF, and then disconnects. The broker would send that
+message again for ever. The subscriber needs only one property, so it skips the others unread.
+"""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from paho.mqtt.client import Client
+from paho.mqtt.enums import MQTTErrorCode, MQTTProtocolVersion
+
+_SUBSCRIPTION_IDENTIFIER, _USER_PROPERTY = 0x0B, 0x26
+_BYTES_OF_PROPERTY = {0x01: 1, 0x02: 4, 0x23: 2}
+"""The other properties of this packet begin with their length."""
+
+
+class Publish(NamedTuple):
+    topic: bytes
+    payload: bytes | bytearray
+    packet_id: int | None
+    """None for QoS 0."""
+    is_retained: bool
+    is_sent_again: bool
+    subscriptions: frozenset[int]
+    """The identifiers of the subscriptions for which the broker sends this copy."""
+
+
+class SubscribingClient(Client):
+    """Passes messages to `on_packet` instead of `on_message`. It is for subscriptions with at most QoS 1."""
+
+    on_packet: Callable[[Publish], None]
+
+    def _handle_publish(self) -> MQTTErrorCode:
+        has_properties = self.protocol == MQTTProtocolVersion.MQTTv5
+        try:
+            packet = parse_publish(self._in_packet["command"], self._in_packet["packet"], has_properties=has_properties)
+        except IndexError:
+            return MQTTErrorCode.MQTT_ERR_PROTOCOL
+        self.on_packet(packet)
+        return MQTTErrorCode.MQTT_ERR_SUCCESS
+
+
+def parse_publish(flags: int, data: bytes | bytearray, *, has_properties: bool) -> Publish:
+    """`data` follows the fixed header. Raises `IndexError` if it ends too early."""
+    at = _after_string(data, 0)
+    topic, packet_id, subscriptions = bytes(data[2:at]), None, frozenset[int]()
+    if flags & 0x06:
+        packet_id, at = data[at] << 8 | data[at + 1], at + 2
+    if has_properties:
+        length, at = _variable_integer(data, at)
+        subscriptions, at = _subscriptions_in(data[at : at + length]), at + length
+    if at > len(data):
+        raise IndexError(at)
+    return Publish(topic, data[at:], packet_id, bool(flags & 0x01), bool(flags & 0x08), subscriptions)
+
+
+def _subscriptions_in(properties: bytes | bytearray) -> frozenset[int]:
+    found, at = [], 0
+    while at < len(properties):
+        kind, at = properties[at], at + 1
+        if kind == _SUBSCRIPTION_IDENTIFIER:
+            identifier, at = _variable_integer(properties, at)
+            found.append(identifier)
+        elif kind in _BYTES_OF_PROPERTY:
+            at += _BYTES_OF_PROPERTY[kind]
+        elif kind == _USER_PROPERTY:
+            at = _after_string(properties, _after_string(properties, at))
+        else:
+            at = _after_string(properties, at)
+    return frozenset(found)
+
+
+def _after_string(data: bytes | bytearray, at: int) -> int:
+    return at + 2 + (data[at] << 8 | data[at + 1])
+
+
+def _variable_integer(data: bytes | bytearray, at: int) -> tuple[int, int]:
+    """The number, and the position after it. It has at most four bytes."""
+    number = 0
+    for count in range(4):
+        number |= (data[at + count] & 0x7F) << 7 * count
+        if data[at + count] < 0x80:
+            return number, at + count + 1
+    raise IndexError(at)

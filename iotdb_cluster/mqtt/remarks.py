@@ -1,0 +1,52 @@
+"""What the user is told about a batch of messages."""
+
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
+
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.paths import series_path
+
+
+class About(Enum):
+    OTHER_SERIES = auto()
+    NUMBER_IN_STRING = auto()
+    UNIT = auto()
+    LIST = auto()
+    MISSING_KEY = auto()
+    WRONG_TIME = auto()
+    TIME_AHEAD = auto()
+    SAME_TIME = auto()
+
+
+class Notice(NamedTuple):
+    """A message is stored, but perhaps not as the user expects."""
+
+    position: int
+    text: str
+
+
+@dataclass(slots=True)
+class Remarks:
+    refused: dict[int, str] = field(default_factory=dict)
+    """Why a message, or a part of it, can never be written, by its position."""
+    notices: dict[tuple[About, str], Notice] = field(default_factory=dict)
+    """By kind and subject. The subject is a topic, a name or a series."""
+
+    def refuse(self, position: int, reason: str) -> None:
+        self.refused.setdefault(position, reason)
+
+    def note(self, position: int, about: About, subject: str, text: str) -> None:
+        self.notices.setdefault((about, subject), Notice(position, text))
+
+    def note_unit(self, position: int, name: str, unit: str) -> None:
+        """Each unit gets a notice, because a device that changes from W to kW makes its series wrong."""
+        if unit:
+            self.note(position, About.UNIT, f"{name} {unit}", f"'{name}' is stored without its unit '{unit}'")
+
+    def copy(self) -> "Remarks":
+        return Remarks(dict(self.refused), dict(self.notices))
+
+
+def series_text(device: str, name: str) -> str:
+    return current_path_text(series_path(device, name))
