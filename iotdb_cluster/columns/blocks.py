@@ -6,7 +6,7 @@ No function loops over rows, except for texts.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import chain, pairwise
 from operator import attrgetter, itemgetter
 
 import numpy as np
@@ -176,10 +176,14 @@ def rows_by_device(ends: Ends, rows: Positions) -> Iterator[tuple[int, Positions
 # -- blocks ------------------------------------------------------------------------------------------------------------
 
 
-def rows_of(block: Block) -> DeviceRows:
-    """Convert a block whose columns all have a type. The arrays share its memory, except for TEXT and BOOLEAN."""
+def rows_of(block: Block, devices: tuple[str, ...] = ()) -> DeviceRows:
+    """Convert a block whose columns all have a type. The arrays share its memory, except for TEXT and BOOLEAN.
+
+    `devices` are equal to those of the block. The rows keep these objects instead.
+    """
     columns = NumberArrays(block.columns) if type(block.columns) is NumberColumns else _arrays_of(block)
-    return DeviceRows(block.devices, np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME), columns)
+    ends, times = np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME)
+    return DeviceRows(devices or block.devices, ends, times, columns)
 
 
 def _arrays_of(block: Block) -> dict[ColumnKey, Column]:
@@ -263,11 +267,11 @@ class MergedOrder:
     """
 
     def __init__(self, parts: Sequence[DeviceRows]) -> None:
-        self._parts = _by_device([part for part in parts if len(part)])
-        lengths = [len(part) for part in self._parts]
-        self._starts = np.cumsum([0, *lengths])
-        self.devices, codes = _common_devices(self._parts)
-        self.times = _concatenated([part.times for part in self._parts], TIME)
+        self._parts = _by_device([part for part in parts if len(part.times)])
+        times = [part.times for part in self._parts]
+        self._starts = np.cumsum([0, *map(len, times)])
+        self.devices, codes = _common_devices(self._parts, self._starts)
+        self.times = _concatenated(times, TIME)
         self._order: Positions | None = None
         """The positions of the sorted rows in the joined parts; None if these are sorted."""
         self._last: Positions | None = None
@@ -298,7 +302,8 @@ class MergedOrder:
     @cached_property
     def keys(self) -> tuple[ColumnKey, ...]:
         """All columns of the parts, sorted."""
-        return tuple(sorted({key for part in self._parts for key in part.columns}))
+        parts = self._parts if self._numbers is None else self._parts[:1]
+        return tuple(sorted({key for part in parts for key in part.columns}))
 
     @cached_property
     def is_sparse(self) -> bool:
@@ -310,17 +315,29 @@ class MergedOrder:
     def _part_of(self) -> NDArray[np.int32]:
         return np.repeat(np.arange(len(self._parts), dtype=np.int32), np.diff(self._starts))
 
-    def all_rows(self) -> DeviceRows:
-        """Like `rows` for all of them. Parts of equal `NumberArrays` are joined without a step for each column."""
+    @cached_property
+    def _numbers(self) -> list[NumberColumns] | None:
+        """The columns of the parts, if all are `NumberArrays` with the same heads. These are copied as one table."""
         sources = [part.columns.source for part in self._parts if type(part.columns) is NumberArrays]
-        if len(sources) < len(self._parts) or any(each.heads != sources[0].heads for each in sources):
+        heads = [each.heads for each in sources]
+        return sources if sources and heads.count(heads[0]) == len(self._parts) else None
+
+    def all_rows(self) -> DeviceRows:
+        """Like `rows` for all of them."""
+        if self._numbers is None:
             return self.rows(0, len(self))
-        table = np.concatenate(list(map(table_of, sources)), axis=1)
-        if self._order is not None:
+        table = np.concatenate(list(map(table_of, self._numbers)), axis=1)
+        return DeviceRows(self.devices, self.ends, self.times, self._number_columns(table, self._order, self._last))
+
+    def _number_columns(
+        self, table: NDArray[np.int64], taken: Positions | None, run_ends: Positions | None
+    ) -> dict[ColumnKey, Column]:
+        """As `_column`, for all columns of `_numbers`."""
+        if taken is not None:
             # These columns have no gaps, so the last row of a time replaces the others as a whole.
-            table = table.take(self._order if self._last is None else self._order[self._last], axis=1)
+            table = table.take(taken if run_ends is None else taken[run_ends], axis=1)
         columns = _typed_columns(self._parts[0].columns, table)
-        return DeviceRows(self.devices, self.ends, self.times, {key: columns[key] for key in sorted(columns)})
+        return {key: columns[key] for key in sorted(columns)}
 
     def rows(self, low: int, high: int, keys: Iterable[ColumnKey] | None = None) -> DeviceRows:
         """Rows `low` to `high`, at least one. With `keys`, other columns have no value and may be left out."""
@@ -331,25 +348,29 @@ class MergedOrder:
         run_ends: Positions | None = None
         if self._order is None:
             bounds = np.clip(self._starts, low, high)
-            pieces = self._pieces(bounds[:-1], bounds[1:])
+            spans = self._spans(bounds[:-1], bounds[1:])
         else:
             if self._last is not None:
                 # Widen the range to the rows that are replaced by later ones of the same time.
                 begin = int(self._last[low - 1]) + 1 if low else 0
                 run_ends = self._last[low:high] - begin
                 low, high = begin, int(self._last[high - 1]) + 1
-            pieces, taken = self._excerpt(self._order[low:high])
+            spans, taken = self._excerpt(self._order[low:high])
         columns: Mapping[ColumnKey, Column]
-        if self.is_sparse:
-            columns = _sparse_columns(pieces, taken, run_ends, len(times))
+        keys = self.keys if keys is None else tuple(keys)
+        if self._numbers is not None and keys == self.keys:
+            columns = self._number_columns(_table_of_spans(self._numbers, spans), taken, run_ends)
+        elif self.is_sparse:
+            columns = _sparse_columns(self._pieces(spans), taken, run_ends, len(times))
         else:
-            columns = {key: _column(pieces, key, taken, run_ends) for key in (self.keys if keys is None else keys)}
+            pieces = self._pieces(spans)
+            columns = {key: _column(pieces, key, taken, run_ends) for key in keys}
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 
-    def _excerpt(self, taken: Positions) -> "tuple[list[_Piece], Positions]":
-        """The pieces of the parts that contain some rows, and the positions of these rows in the joined pieces."""
+    def _excerpt(self, taken: Positions) -> "tuple[list[_Span], Positions]":
+        """The spans of the parts that contain some rows, and the positions of these rows in the joined spans."""
         if len(taken) == self._starts[-1]:
-            return self._pieces(self._starts[:-1], self._starts[1:]), taken
+            return self._spans(self._starts[:-1], self._starts[1:]), taken
         parts = self._part_of[taken]
         ascending = np.sort(_edges_of_runs(taken, parts))
         at = np.searchsorted(ascending, self._starts)
@@ -357,23 +378,41 @@ class MergedOrder:
         ends = np.where(at[1:] > at[:-1], ascending[at[1:] - 1] + 1, begins)
         lengths: Positions = ends - begins
         shifts: Positions = np.cumsum(lengths, dtype=np.intp) - lengths - begins
-        return self._pieces(begins, ends), taken + shifts[parts]
+        return self._spans(begins, ends), taken + shifts[parts]
 
-    def _pieces(self, begins: Positions, ends: Positions) -> "list[_Piece]":
-        """The pieces from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
+    def _spans(self, begins: Positions, ends: Positions) -> "list[_Span]":
+        """The spans from `begins` to `ends`, which are positions in the joined parts. Empty ones are left out."""
+        used = np.flatnonzero(ends > begins)
+        starts = self._starts[used]
+        return list(zip(used.tolist(), (begins[used] - starts).tolist(), (ends[used] - starts).tolist(), strict=True))
+
+    def _pieces(self, spans: "Iterable[_Span]") -> "list[_Piece]":
         pieces: list[_Piece] = []
-        for at in np.flatnonzero(ends > begins).tolist():
-            columns, start = self._parts[at].columns, self._starts[at]
+        for at, low, high in spans:
+            columns = self._parts[at].columns
             if type(columns) is NumberArrays:
                 columns = columns.arrays  # Each column of each piece is looked up, which is fastest in a dictionary.
-            low, high = int(begins[at] - start), int(ends[at] - start)
             is_cut = self.is_sparse or isinstance(columns, SparseColumns)
             pieces.append((_sliced(columns, low, high), 0, high - low) if is_cut else (columns, low, high))
         return pieces
 
 
+_Span = tuple[int, int, int]
+"""Consecutive rows of a part: its position, the first row and the end."""
+
 _Piece = tuple[Mapping[ColumnKey, Column], int, int]
 """Consecutive rows of a part: its columns, the first row and the end. For sparse rows, the columns are cut already."""
+
+
+def _table_of_spans(sources: Sequence[NumberColumns], spans: Sequence[_Span]) -> NDArray[np.int64]:
+    """Like `table_of`, for some rows of columns with the same heads."""
+    width = len(sources[0].heads)
+    own = [
+        (memoryview(sources[at].values), len(sources[at].values) // width, 8 * low, 8 * high) for at, low, high in spans
+    ]
+    # numpy would hand the interpreter lock to another thread for each span.
+    slices = [values[at * size + low : at * size + high] for at in range(width) for values, size, low, high in own]
+    return np.frombuffer(bytearray().join(slices), np.int64).reshape(width, -1)
 
 
 def _edges_of_runs(rows: Positions, parts: NDArray[np.int32]) -> Positions:
@@ -470,19 +509,21 @@ def _neighbours(codes: Ends, times: Times) -> tuple[Mask, Mask]:
     return codes[1:] == codes[:-1], times[1:] > times[:-1]
 
 
-def _common_devices(parts: Sequence[DeviceRows]) -> tuple[tuple[str, ...], Ends]:
-    """All devices, sorted, and the position of its device for each row."""
+def _common_devices(parts: Sequence[DeviceRows], starts: Positions) -> tuple[tuple[str, ...], Ends]:
+    """All devices, sorted, and the position of its device for each row. `starts` has the first row of each part."""
     # Hashing a tuple visits each of its names. So each tuple is hashed once, and is known by a number afterwards.
     different: dict[tuple[str, ...], int] = {}
     numbers = [different.setdefault(part.devices, len(different)) for part in parts]
     if len(different) == 1:
         devices = parts[0].devices
-        places = [np.arange(len(devices), dtype=ENDS)]
+        codes = np.tile(np.arange(len(devices), dtype=ENDS), len(parts))
     else:
         devices = tuple(sorted(set[str]().union(*different)))
         place_of = dict(zip(devices, range(len(devices)), strict=True)).__getitem__
-        places = [np.fromiter(map(place_of, names), ENDS, len(names)) for names in different]
-    codes = _concatenated([places[number] for number in numbers], ENDS)
-    starts = np.cumsum([0, *map(len, parts)], dtype=ENDS)[:-1]
-    ends = _concatenated([part.ends for part in parts], ENDS) + starts.repeat([len(part.ends) for part in parts])
+        codes = np.fromiter(map(place_of, chain.from_iterable(different)), ENDS)
+        if len(different) < len(parts):
+            places = np.split(codes, np.cumsum(list(map(len, different)))[:-1])
+            codes = _concatenated([places[number] for number in numbers], ENDS)
+    own_ends = [part.ends for part in parts]
+    ends = _concatenated(own_ends, ENDS) + starts[:-1].astype(ENDS).repeat(list(map(len, own_ends)))
     return devices, codes.repeat(counts_of(ends))

@@ -209,7 +209,10 @@ def _by_partition(
     blocks: Sequence[DeviceRows], files: Iterable[Indexed], settings: StoreSettings
 ) -> Iterator[list[DeviceRows]]:
     """The rows of blocks, for each partition that has some."""
-    loads = [(int(rows.times.min()), int(rows.times.max()), rows.points) for rows in blocks]
+    # For small blocks, `argmin` and `argmax` take a third of the time of `min` and `max`.
+    loads = [
+        (rows.times.item(rows.times.argmin()), rows.times.item(rows.times.argmax()), rows.points) for rows in blocks
+    ]
     partitions = Partitions([*map(load_of, files), *loads], settings)
     found: dict[int, list[DeviceRows]] = {}
     for rows, (first, last, _) in zip(blocks, loads, strict=True):

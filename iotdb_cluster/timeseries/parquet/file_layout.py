@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, MergedOrder, joined
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, MergedOrder, NumberArrays, joined
 from iotdb_cluster.columns.sparse import CELLS_PER_POINT, COLUMNS_MAX, SparseColumns
 from iotdb_cluster.timeseries.parquet.format import FileIndex, Fill, Signature
 from iotdb_cluster.types.buckets import BucketSplit, bucket_of
@@ -164,10 +164,18 @@ def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
     A collector sends a small block for each kind of device. Each column of each row group would visit all of them.
     """
     kinds: dict[frozenset[ColumnKey], list[DeviceRows]] = {}
+    by_heads: dict[int, list[DeviceRows]] = {}
     for part in parts:
-        if isinstance(part.columns, SparseColumns):
+        columns = part.columns
+        if type(columns) is NumberArrays:
+            # Blocks of one kind usually share the object of their heads. Then their columns need not be hashed.
+            if (heads := id(columns.source.heads)) not in by_heads:
+                by_heads[heads] = kinds.setdefault(frozenset(columns), [])
+            by_heads[heads].append(part)
+        elif isinstance(columns, SparseColumns):
             return parts
-        kinds.setdefault(frozenset(part.columns), []).append(part)
+        else:
+            kinds.setdefault(frozenset(columns), []).append(part)
     if not 1 < len(kinds) <= len(parts) // 2:
         return parts
     found = [joined(own) for own in kinds.values()]
