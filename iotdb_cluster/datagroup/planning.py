@@ -182,7 +182,7 @@ class Planner:
     database_of: Callable[[str], str | None]
     auto_create: bool
     known_series: Callable[[tuple[str, ...]], DeviceKinds] = lambda devices: device_kinds([{}] * len(devices))
-    has_series: Callable[[InsertPlan | BlockPlan], bool] = lambda _: False
+    has_series: Callable[[InsertPlan | BlockPlan | BlockListPlan], bool] = lambda _: False
     """True if each value of an insert has its series. Then there is nothing to plan."""
     entry_max_bytes: int = 1 << 31
     generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
@@ -246,22 +246,24 @@ class Planner:
 
     def _add_block_list(self, plan: BlockListPlan, data: bytes, prepared: Prepared) -> int:
         """Add a list of blocks after the entries that create its series. It must be divided if a row is refused."""
-        blocks: list[Block] = []
         creations: list[CreateSeriesPlan] = []
-        is_changed = False
-        for block in plan.blocks:
-            found = self._prepare_block(BlockPlan(plan.database, block), data, prepared)
-            if found.plan is None or found.refusals or (found.creations and plan.database == paths.ROOT):
-                raise must_be_divided()
-            blocks.append(found.plan.block)
-            creations += found.creations
-            is_changed |= found.is_changed
-        if is_changed:
-            plan, data = prepared.in_own_bytes(BlockListPlan(plan.database, tuple(blocks)))
+        if not self.has_series(plan):
+            found = [self._prepare_listed(BlockPlan(plan.database, block), data, prepared) for block in plan.blocks]
+            creations = [creation for each in found for creation in each.creations]
+            if any(each.is_changed for each in found):
+                blocks = tuple([each.plan.block for each in found if each.plan])
+                plan, data = prepared.in_own_bytes(BlockListPlan(plan.database, blocks))
         prepared.check_undivided(data, Feature.BLOCK_LISTS)
         for creation in creations:
             prepared.add(creation)
         return prepared.add(plan, data)
+
+    def _prepare_listed(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PreparedBlock:
+        """Like `_prepare_block`, but raise `BlockMustBeSplit` if a list cannot have this block."""
+        found = self._prepare_block(plan, data, prepared)
+        if found.plan is None or found.refusals or (found.creations and plan.database == paths.ROOT):
+            raise must_be_divided()
+        return found
 
     def _prepare_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PreparedBlock:
         """Convert the values of a block and find its missing series. `data` is the plan in which it came."""
@@ -291,7 +293,9 @@ class Planner:
     def _add_requirements(self, plan: Plan, prepared: Prepared) -> None:
         """Check a plan and add the entries that must come before it."""
         match plan:
-            case InsertPlan() if not self.has_series(plan):
+            case InsertPlan():
+                if self.has_series(plan):
+                    return
                 # The row goes into the log as it came. Its block only finds the missing series.
                 block = _block_of_row(plan)
                 opened = self._open_database(block.devices[0], prepared)

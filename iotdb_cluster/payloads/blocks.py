@@ -27,6 +27,7 @@ _RULES = (V2020_WRITES, CURRENT_WRITES, EXACT_TEXT_WRITES, RESULT_WRITES)
 _ENDS = np.dtype("<i4")
 _AFTER_NAME = struct.Struct(">B?i")
 """The head of a column goes on with its type, whether it has `present` bits, and the number of properties."""
+_LENGTH = struct.Struct(">i")
 _COUNTS = struct.Struct(">ii")
 """A layout begins with the numbers of rows and of devices."""
 _LEAST_BLOCK_BYTES = 32
@@ -80,31 +81,41 @@ _DECODED_HEADS: BoundedCache[bytes, _Heads] = BoundedCache(_KEPT_HEADS_BYTES)
 _ENCODED_HEADS: BoundedCache[object, bytes] = BoundedCache(_KEPT_HEADS_BYTES)
 
 
-def encode_block(plan: BlockPlan) -> bytes:
-    """Encode a block plan for `planBytes` and for a log entry."""
-    return _encode_blocks(_BLOCK + text(plan.database), (plan.block,))
+def encode_block(database: str, block: Block | bytes) -> bytes:
+    """Encode a block plan for `planBytes` and for a log entry.
+
+    A block may be given as the bytes of another block plan, which must have been decoded before. These are copied.
+    """
+    return _encode_blocks(_BLOCK + text(database), (block,))
 
 
-def encode_block_list(plan: BlockListPlan) -> bytes:
-    return _encode_blocks(_BLOCK_LIST + text(plan.database) + i32(len(plan.blocks)), plan.blocks)
+def encode_block_list(database: str, blocks: Sequence[Block | bytes]) -> bytes:
+    """Like `encode_block`, for a list of blocks."""
+    return _encode_blocks(_BLOCK_LIST + text(database) + i32(len(blocks)), blocks)
 
 
-def _encode_blocks(head: bytes, blocks: Sequence[Block]) -> bytes:
+def _encode_blocks(head: bytes, blocks: Sequence[Block | bytes]) -> bytes:
     parts: list[Packed] = [head]
     size = len(head)
     for block in blocks:
-        layout = blob(_encode_layout(block))
+        layout, arrays = _parts_in(block) if isinstance(block, bytes) else (_encode_layout(block), _arrays_of(block))
         parts.append(layout)
         size += len(layout)
-        for each in _arrays_of(block):
-            if padding := -size % _ALIGNMENT:
-                parts.append(bytes(padding))
-            parts.append(each)
+        for each in arrays:
+            padding = -size % _ALIGNMENT
+            parts += (bytes(padding), each)
             size += padding + len(each)
     return b"".join(parts)
 
 
-def _arrays_of(block: Block) -> list[Packed]:
+def _parts_in(plan: bytes) -> tuple[Packed, Sequence[Packed]]:
+    """The layout of a valid block plan, with its length, and all its arrays as one. They stay aligned to each other."""
+    begin = len(_BLOCK) + _LENGTH.size + _LENGTH.unpack_from(plan, len(_BLOCK))[0]
+    end = begin + _LENGTH.size + _LENGTH.unpack_from(plan, begin)[0]
+    return plan[begin:end], (memoryview(plan)[end + -end % _ALIGNMENT :],)
+
+
+def _arrays_of(block: Block) -> Sequence[Packed]:
     """The parts of a block after its layout. Each is aligned."""
     if type(block.columns) is NumberColumns:
         return [block.times, block.columns.values]
@@ -118,7 +129,7 @@ def _arrays_of(block: Block) -> list[Packed]:
 
 def _encode_layout(block: Block) -> bytes:
     counts = _COUNTS.pack(block.rows, len(block.devices))
-    return b"".join((counts, block.row_ends, text("\n".join(block.devices)), _encoded_heads(block)))
+    return blob(b"".join((counts, block.row_ends, text("\n".join(block.devices)), _encoded_heads(block))))
 
 
 def _encoded_heads(block: Block) -> bytes:
@@ -185,12 +196,13 @@ def _read_block(reader: PayloadReader, database: str) -> Block:
     begin = reader.at + -reader.at % _ALIGNMENT
     end = begin + 8 * rows
     times = data[begin:end]
-    if layout.heads.numbers:
-        reader.view(end - reader.at)
-        numbers = NumberColumns(layout.heads.numbers, reader.view(8 * rows * len(layout.heads.numbers)))
+    # A slice beyond the end of the data does not raise. So the bounds are checked once, after the last column.
+    if heads := layout.heads.numbers:
+        values_end = end + 8 * rows * len(heads)
+        reader.skip(values_end - reader.at)
+        numbers = NumberColumns(heads, data[end:values_end])
         return Block(layout.devices, layout.row_ends, times, numbers, layout.heads.rules)
     columns: list[BlockColumn] = []
-    # A slice beyond the end of the data does not raise. So the bounds are checked once, after the last column.
     for name, data_type, has_present, props, width in layout.heads.columns:
         begin = end + -end % _ALIGNMENT
         end = _end_of_texts(data, begin, name, rows) if width is None else begin + width * rows
@@ -200,7 +212,7 @@ def _read_block(reader: PayloadReader, database: str) -> Block:
             end = begin + (rows + 7) // 8
             present = data[begin:end]
         columns.append(BlockColumn(name, data_type, values, present, props))
-    reader.view(end - reader.at)
+    reader.skip(end - reader.at)
     return Block(layout.devices, layout.row_ends, times, tuple(columns), layout.heads.rules)
 
 
@@ -229,7 +241,7 @@ def _layout_of(data: bytes) -> _Layout:
 
 def _decode_layout(data: bytes) -> _Layout:
     reader = PayloadReader(data, _WHAT)
-    rows, count = reader.i32(), reader.i32()
+    rows, count = reader.i32s(2)
     row_ends = reader.take(4 * count)
     devices = tuple(reader.text().split("\n"))
     if len(devices) != count or not all(map(lt, devices, devices[1:])):

@@ -34,6 +34,8 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 
 _WHAT = "plan"
 _NO_TTL = -1
+_KINDS = {int(kind): kind for kind in PlanKind}
+"""Calling an enum takes ten times as long as a look-up."""
 
 
 def encode_plan(plan: Plan) -> bytes:
@@ -44,9 +46,9 @@ def encode_plan(plan: Plan) -> bytes:
         case TabletPlan():
             return _encode_tablet(plan)
         case BlockPlan():
-            return encode_block(plan)
+            return encode_block(plan.database, plan.block)
         case BlockListPlan():
-            return encode_block_list(plan)
+            return encode_block_list(plan.database, plan.blocks)
         case CreateSeriesPlan():
             return _encode_create_series(plan)
         case DeletePlan():
@@ -127,10 +129,12 @@ def with_stored_names(plan: Plan, convert_path: Callable[[str], str]) -> Plan:
 
 
 def _read_kind(reader: PayloadReader) -> PlanKind:
-    kind = reader.ordinal(PlanKind, reader.u8())
-    if kind not in _READERS:
-        raise MalformedInput(f"{reader.what}: {kind.name} ({kind}) is not a plan that is applied")
-    return kind
+    number = reader.u8()
+    if number not in _READERS:
+        raise MalformedInput(
+            f"{reader.what}: {reader.ordinal(PlanKind, number).name} ({number}) is not a plan that is applied"
+        )
+    return _KINDS[number]
 
 
 def _kind(kind: PlanKind) -> bytes:

@@ -40,44 +40,47 @@ class PayloadReader:
     def left(self) -> int:
         return self.end - self.at
 
-    def _advance(self, width: int) -> int:
+    def skip(self, width: int) -> int:
         """Skip `width` bytes and return where they begin."""
         at = self.at
         if not 0 <= width <= self.end - at:
-            raise MalformedInput(f"{self.what}: {width} bytes wanted at {at}, {self.end - at} are left")
+            raise self._cut_off(at, width)
         self.at = at + width
         return at
 
+    def _cut_off(self, at: int, width: int) -> MalformedInput:
+        return MalformedInput(f"{self.what}: {width} bytes wanted at {at}, {self.end - at} are left")
+
     def take(self, width: int) -> bytes:
-        at = self._advance(width)
+        at = self.skip(width)
         return self.data[at : self.at]
 
     def view(self, width: int) -> memoryview:
         """Like `take` without a copy. The view keeps the whole payload in memory."""
-        at = self._advance(width)
+        at = self.skip(width)
         return memoryview(self.data)[at : self.at]
 
     def u8(self) -> int:
-        return self.data[self._advance(1)]
+        return self.data[self.skip(1)]
 
     def i16(self) -> int:
-        number: int = _I16.unpack_from(self.data, self._advance(2))[0]
+        number: int = _I16.unpack_from(self.data, self.skip(2))[0]
         return number
 
     def i32(self) -> int:
-        number: int = _I32.unpack_from(self.data, self._advance(4))[0]
+        number: int = _I32.unpack_from(self.data, self.skip(4))[0]
         return number
 
     def i64(self) -> int:
-        number: int = _I64.unpack_from(self.data, self._advance(8))[0]
+        number: int = _I64.unpack_from(self.data, self.skip(8))[0]
         return number
 
     def f32(self) -> float:
-        number: float = _F32.unpack_from(self.data, self._advance(4))[0]
+        number: float = _F32.unpack_from(self.data, self.skip(4))[0]
         return number
 
     def f64(self) -> float:
-        number: float = _F64.unpack_from(self.data, self._advance(8))[0]
+        number: float = _F64.unpack_from(self.data, self.skip(8))[0]
         return number
 
     def boolean(self) -> bool:
@@ -92,7 +95,7 @@ class PayloadReader:
 
     def count(self, least_bytes: int) -> int:
         """The number of elements that follow, each of at least `least_bytes` bytes."""
-        count = self.i32()
+        count: int = _I32.unpack_from(self.data, self.skip(4))[0]
         if count < 0 or count * least_bytes > self.end - self.at:
             raise MalformedInput(f"{self.what}: {count} elements in {self.end - self.at} bytes at {self.at}")
         return count
@@ -112,48 +115,58 @@ class PayloadReader:
         return value
 
     def blob(self) -> bytes:
-        """An i32 length, then bytes."""
-        return self.take(self.i32())
+        """An i32 length, then bytes. Not built on `take`, because every block comes through here."""
+        start = self.at + 4
+        if start > self.end:
+            raise self._cut_off(self.at, 4)
+        end = start + _I32.unpack_from(self.data, self.at)[0]
+        if not start <= end <= self.end:
+            raise self._cut_off(start, end - start)
+        self.at = end
+        return self.data[start:end]
 
     def text(self) -> str:
         """An i32 length, then UTF-8."""
-        return self._decoded(self.take(self.i32()))
+        try:
+            return self.blob().decode()
+        except UnicodeDecodeError as error:
+            raise self._not_utf8(self.at) from error
 
     def texts(self, count: int) -> tuple[str | None, ...]:
         """`count` texts, or None for a length of -1. Not built on `text`, because every insert comes through here."""
         read: list[str | None] = []
-        data, at, end = self.data, self.at, self.end
-        for _ in range(count):
-            start = at + 4
-            if start > end:
-                raise MalformedInput(f"{self.what}: cut off before a text at {at}")
-            length = _I32.unpack_from(data, at)[0]
-            at = start + length
-            if start <= at <= end:
-                self.at = at
-                read.append(self._decoded(data[start:at]))
-            elif length == -1:
-                at = start
-                read.append(None)
-            else:
-                raise MalformedInput(f"{self.what}: a text of {length} bytes at {start}, {end - start} are left")
+        data, at = self.data, self.at
+        try:
+            for _ in range(count):
+                start = at + 4
+                at = start + _I32.unpack_from(data, at)[0]
+                if start <= at <= self.end:
+                    read.append(data[start:at].decode())
+                elif at == start - 1:
+                    at = start
+                    read.append(None)
+                else:
+                    raise MalformedInput(
+                        f"{self.what}: a text of {at - start} bytes at {start}, {self.end - start} are left"
+                    )
+        except struct.error:
+            raise MalformedInput(f"{self.what}: cut off before a text at {at}") from None
+        except UnicodeDecodeError as error:
+            raise self._not_utf8(at) from error
         self.at = at
         return tuple(read)
 
     def i16s(self, count: int) -> tuple[int, ...]:
-        return struct.unpack_from(f">{count}h", self.data, self._advance(2 * count))
+        return struct.unpack_from(f">{count}h", self.data, self.skip(2 * count))
 
     def i32s(self, count: int) -> tuple[int, ...]:
-        return struct.unpack_from(f">{count}i", self.data, self._advance(4 * count))
+        return struct.unpack_from(f">{count}i", self.data, self.skip(4 * count))
 
     def i64s(self, count: int) -> tuple[int, ...]:
-        return struct.unpack_from(f">{count}q", self.data, self._advance(8 * count))
+        return struct.unpack_from(f">{count}q", self.data, self.skip(8 * count))
 
-    def _decoded(self, raw: bytes) -> str:
-        try:
-            return raw.decode()
-        except UnicodeDecodeError as error:
-            raise MalformedInput(f"{self.what}: a text before offset {self.at} is not UTF-8") from error
+    def _not_utf8(self, end: int) -> MalformedInput:
+        return MalformedInput(f"{self.what}: a text before offset {end} is not UTF-8")
 
     def rest(self) -> bytes:
         return self.take(self.left)
@@ -196,7 +209,8 @@ def blob(value: bytes) -> bytes:
 
 def text(value: str) -> bytes:
     """An i32 length, then UTF-8."""
-    return blob(value.encode())
+    data = value.encode()
+    return _I32.pack(len(data)) + data
 
 
 def each(values: Collection[T], encode: Callable[[T], bytes]) -> bytes:
@@ -211,4 +225,4 @@ def pairs(values: Sequence[tuple[int, int]]) -> bytes:
 
 def nullable_text(value: str | None) -> bytes:
     """Like `text`; None has the length -1."""
-    return _NULL if value is None else blob(value.encode())
+    return _NULL if value is None else text(value)

@@ -31,7 +31,7 @@ from iotdb_cluster.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.timeseries.schema.shapes import Refusal, first_refused, row_shape, rows_without_series
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.block import Block, database_runs, must_be_divided
+from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.paths import ROOT, check_device, check_measurement, is_prefix, nodes_of, split_series
@@ -286,18 +286,13 @@ class StoreState:
                 else:
                     self.frozen_bytes += grown
 
-    def has_series(self, plan: InsertPlan | BlockPlan) -> bool:
+    def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
         """True if each value of an insert has its series. For any thread, without a lock.
 
         The values of a block must have the types of their series, too.
         """
-        if isinstance(plan, BlockPlan):
-            block = plan.block
-            layout = self._checked(block)
-            if not layout.missing:
-                return True
-            is_typed = None not in [column.data_type for column in block.columns]
-            return is_typed and not any(rows_without_series(self.schema, block, layout))
+        if not isinstance(plan, InsertPlan):
+            return all(map(self._fits, plan.blocks))
         device = self.schema.devices.get(plan.device or "")
         if device is None:
             return False
@@ -307,6 +302,13 @@ class StoreState:
 
     def _checked(self, block: Block) -> CheckedLayout:
         return self.schema.checked(block.devices, tuple(map(KEY_OF_HEAD, block.heads)))
+
+    def _fits(self, block: Block) -> bool:
+        layout = self._checked(block)
+        if not layout.missing:
+            return True
+        is_typed = None not in [column.data_type for column in block.columns]
+        return is_typed and not any(rows_without_series(self.schema, block, layout))
 
     def _database(self, path: str) -> Database:
         if path not in self.databases:
@@ -386,17 +388,18 @@ class StoreState:
             for column in block.columns:
                 if column.data_type is None:
                     raise ValueRefused(f"{column.name}: texts that the leader did not convert")
-        rows = rows_of(block)
-        return DeviceRows(layout.devices, rows.ends, rows.times, rows.columns), layout
+        return rows_of(block, layout.devices), layout
 
     def _by_database(self, rows: DeviceRows) -> list[tuple[Database, DeviceRows]]:
         """Divide rows whose devices all exist."""
-        runs = list(database_runs(rows.devices, lambda device: self.schema.devices[device].database))
-        parts: list[tuple[Database, DeviceRows]] = []
-        for path, low, high in runs:
-            own = rows if len(runs) == 1 else rows.slice(rows.bounds(low)[0], rows.bounds(high - 1)[1])
-            parts.append((self.databases[path or ""], own))
-        return parts
+        first = self.schema.devices[rows.devices[0]].database
+        if are_inside(rows.devices, first):
+            return [(self.databases[first], rows)]
+        runs = database_runs(rows.devices, lambda device: self.schema.devices[device].database)
+        return [
+            (self.databases[path or ""], rows.slice(rows.bounds(low)[0], rows.bounds(high - 1)[1]))
+            for path, low, high in runs
+        ]
 
     def _add_rows(self, database: Database, rows: DeviceRows) -> None:
         self.applied_points += rows.points

@@ -25,7 +25,7 @@ from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.plans import BlockPlan, InsertPlan
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
@@ -125,7 +125,7 @@ class StoreReads:
     def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
         return self._state.schema.kinds_of(devices)
 
-    def has_series(self, plan: InsertPlan | BlockPlan) -> bool:
+    def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
         return self._state.has_series(plan)
 
     def open_series(self, path: str, condition: Filter | None = None) -> SeriesReader:

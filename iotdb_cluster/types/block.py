@@ -144,7 +144,7 @@ def database_runs(
 
 def are_inside(devices: tuple[str, ...], database: str) -> bool:
     """True if all of these sorted devices are the database or lie below it."""
-    below = devices[1:] if devices[:1] == (database,) else devices
+    below = devices[1:] if devices and devices[0] == database else devices
     # If the first and the last sorted text have the same prefix, all texts between them have it, too.
     prefix = database + "."
     return not below or (below[0].startswith(prefix) and below[-1].startswith(prefix))

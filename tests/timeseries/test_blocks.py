@@ -14,6 +14,7 @@ from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.texts import Texts, joined_parts
 from iotdb_cluster.columns.values import NATIVE, array_of, converted
 from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.payloads.blocks import encode_block, encode_block_list
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, CreateSeriesPlan
@@ -233,6 +234,18 @@ def test_blocks_of_numbers_are_joined_like_any_others(keys: list[list[tuple[str,
     assert all(isinstance(part.columns, NumberArrays) for part in decoded)
     assert [part.size_bytes for part in parts] == [part.size_bytes for part in decoded]
     assert block_of(joined(parts)) == block_of(joined(decoded))
+    plain, as_table = MergedOrder(parts), MergedOrder(decoded)
+    for low in range(len(plain)):
+        for high in (low + 1, len(plain)):
+            assert block_of(plain.rows(low, high)) == block_of(as_table.rows(low, high))
+
+
+@given(found=PARTS.filter(bool), database=st.sampled_from(["root", "root.sg"]), copied=st.sets(st.integers(0, 4)))
+def test_blocks_that_are_copied_as_they_came_give_the_bytes_of_encoded_ones(found, database, copied) -> None:
+    blocks = [block_of(device_rows(each)) for each in found]
+    given = [encode_plan(BlockPlan("root", block)) if at in copied else block for at, block in enumerate(blocks)]
+    assert encode_plan(BlockPlan(database, blocks[0])) == encode_block(database, given[0])
+    assert encode_plan(BlockListPlan(database, tuple(blocks))) == encode_block_list(database, given)
 
 
 @pytest.mark.parametrize(

@@ -20,8 +20,7 @@ from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.batching import ExpectedCallers
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, Refusals, Refused, RowBlocks, share_devices
-from iotdb_cluster.requests.ingest.parts import groups_of
-from iotdb_cluster.types.block import are_inside
+from iotdb_cluster.requests.ingest.parts import common_database, groups_of
 from iotdb_cluster.types.identity import GroupId
 
 HOLD_MAX_MS = 250
@@ -204,8 +203,8 @@ class RequestJoiner:
         state = self._cluster.state
         if not blocks or state.table is None:
             return None
-        database = state.database_of(blocks[0].devices[0])
-        if database is None or not all(are_inside(block.devices, database) for block in blocks):
+        database = common_database(state, blocks)
+        if database is None:
             return None
         groups = groups_of(state.table, database, blocks)
         if len(groups) == 1 and sum([block.value_bytes for block in blocks]) > SMALL_BLOCK_BYTES * len(blocks):
@@ -224,7 +223,9 @@ def joined_requests(requests: Sequence[RowBlocks]) -> RowBlocks:
     start = 0
     for request in requests:
         for each in request.blocks:
-            by_kind.setdefault(kind_of(each.block), []).append(PlacedBlock(each.block, each.rows + start))
+            by_kind.setdefault(kind_of(each.block), []).append(
+                PlacedBlock(each.block, each.rows + start, each.received)
+            )
         refusals += [(error, [start + row for row in positions]) for error, positions in request.refusals]
         start += request.count
     return RowBlocks(start, list(map(_merged, by_kind.values())), refusals)

@@ -71,6 +71,8 @@ class PlacedBlock:
 
     block: Block
     rows: Positions
+    received: bytes | None = None
+    """The block plan in which a client sent just this block. Copying it is faster than encoding the block again."""
 
     def rows_of_devices(self, low: int, high: int) -> tuple[Positions, Ends]:
         """The positions in the request of the rows of the devices `low` to `high`, and how many each device has."""

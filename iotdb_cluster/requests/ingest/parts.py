@@ -11,16 +11,15 @@ import numpy as np
 from iotdb_cluster.columns.blocks import Positions
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.table import PartitionTable, Region
+from iotdb_cluster.payloads.blocks import encode_block, encode_block_list
 from iotdb_cluster.payloads.generations import of_generations
 from iotdb_cluster.payloads.moves import in_slots
-from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.requests.ingest.layout import PlacedBlock
-from iotdb_cluster.types.block import Block
+from iotdb_cluster.types.block import Block, are_inside
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.generations import named
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.plans import BlockListPlan, BlockPlan
 
 _DEVICES_AT_ONCE = 64
 
@@ -41,10 +40,24 @@ class Part(NamedTuple):
 
     def plan(self, state: MetaState) -> bytes:
         path = self.databases[0] if len(self.databases) == 1 else ROOT
-        blocks = tuple([each.block for each in self.blocks])
-        plan = BlockPlan(path, blocks[0]) if len(blocks) == 1 else BlockListPlan(path, blocks)
+        blocks = [each.received or each.block for each in self.blocks]
+        plan = encode_block(path, blocks[0]) if len(blocks) == 1 else encode_block_list(path, blocks)
         generations = named(map(state.generations.living.get, self.databases))
-        return in_slots(self.slots, of_generations(generations, encode_plan(plan)))
+        return in_slots(self.slots, of_generations(generations, plan))
+
+
+def common_database(state: MetaState, blocks: Sequence[Block]) -> str | None:
+    """The database that has all devices of some blocks, if there is one."""
+    database = state.database_of(blocks[0].devices[0])
+    return database if database and all(are_inside(block.devices, database) for block in blocks) else None
+
+
+def single_part(state: MetaState, table: PartitionTable, blocks: Sequence[PlacedBlock]) -> Part | None:
+    """The part with all blocks, if they lie in one database of one region. Most requests need no more routing."""
+    database = common_database(state, [each.block for each in blocks])
+    if database is None or len(regions := table.regions_of(database)) > 1:
+        return None
+    return Part(regions[0].group, (database,), regions[0].slots, blocks)
 
 
 def region_numbers(table: PartitionTable, database: str, devices: Sequence[str]) -> bytes:

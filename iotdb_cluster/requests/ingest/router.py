@@ -24,7 +24,7 @@ from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, share_devices
-from iotdb_cluster.requests.ingest.parts import Part, Places, by_group, one_for_each_group, parts_of
+from iotdb_cluster.requests.ingest.parts import Part, Places, by_group, one_for_each_group, parts_of, single_part
 from iotdb_cluster.requests.ingest.ttl_refusals import with_ttl
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import are_inside, database_runs
@@ -91,7 +91,9 @@ class Router:
         """Bring a plan to the group of its device. With `may_create`, a missing database is created for it."""
 
         async def attempt() -> None:
-            database = await self.database_of(device, deadline, made_for=plan if may_create else None)
+            database = self._cluster.state.database_of(device)
+            if database is None:
+                database = await self.database_of(device, deadline, made_for=plan if may_create else None)
             group, slots = self._cluster.ready_table().region_of(database, device)
             generation = self._cluster.state.generations.living.get(database)
             meant = of_generations((generation,), plan) if generation else plan
@@ -181,7 +183,11 @@ class Router:
 
     async def _parts(self, insert: _Insert) -> list[Part]:
         """Divide the unsent rows among the data groups. Rows that can have no database are refused."""
-        known_databases = self._cluster.ready_state().databases
+        state = self._cluster.ready_state()
+        may_list = insert.is_first_attempt and supports(state.format, Feature.BLOCK_LISTS)
+        if may_list and (part := single_part(state, self._cluster.ready_table(), insert.unsent)):
+            return [part]
+        known_databases = state.databases
         located: list[tuple[PlacedBlock, Places]] = []
         for each in insert.unsent:
             try:

@@ -34,6 +34,7 @@ from iotdb_cluster.services.client_calls import ClientCalls, stored
 from iotdb_cluster.services.convert import ordinal, refused_rows, status, status_of
 from iotdb_cluster.services.jobs import job_status_of
 from iotdb_cluster.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
+from iotdb_cluster.services.v2020.single_rows import status_result
 from iotdb_cluster.services.v2020.values import first_reply, next_reply, tablet_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types import paths
@@ -66,6 +67,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
     def __init__(self, clients: Clients, own: OwnNode) -> None:
         super().__init__(clients, status(), status(message="Execute successfully"), status)
         self._writes, self._deadline, self._own = clients.writes, clients.node.context.write_deadline, own
+        self._row_written = status_result(self._done)
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
@@ -187,7 +189,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
     # -- data --------------------------------------------------------------------------------------------------------
 
-    async def insert(self, request: structs.TSInsertReq, session: Session) -> structs.TSStatus:
+    async def insert(self, request: structs.TSInsertReq, session: Session) -> EncodedResult:
         """One row, values as text."""
         device = self._writable(session, request)
         plan = row_plan(device, request.timestamp, request.measurements, request.values)
@@ -195,7 +197,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
             await self._writes.of(session).execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
         elif refused := await self._clients.insert_rows(blocks_of_plans([plan]), session):
             raise refused[0]  # The row went as a block, because only a block can forbid the rounding of integers.
-        return self._done
+        return self._row_written
 
     async def insert_batch(
         self, request: structs.TSBatchInsertionReq, session: Session
@@ -243,8 +245,8 @@ class ClientService(ClientCalls[structs.TSStatus]):
                 raise MalformedInput("what should be a block is another plan")
             if plan.block.rules.passes_waiting_expiry:
                 raise MalformedInput("a block has the rules of continuous queries, which are not for clients")
-            blocks.append(PlacedBlock(plan.block, np.arange(count, count + plan.block.rows)))
-            count += plan.block.rows
+            begin, count = count, count + plan.block.rows
+            blocks.append(PlacedBlock(plan.block, np.arange(begin, count), data))
         rows = RowBlocks(count, blocks, [])
         refused = await self._clients.insert_rows(rows, session)
         if refused:

@@ -12,11 +12,11 @@ from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
 from iotdb_cluster.services.convert import status, status_of
 from iotdb_cluster.services.row_names import LIST_HEAD, RowNamesReader
+from iotdb_cluster.services.v2020.single_rows import encoded_status, read_row
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.binary_readers import NotCanonical
-from iotdb_cluster.wire.binary_writers import writer_of
 from iotdb_cluster.wire.codec import Codec, EncodedResult
-from iotdb_cluster.wire.idl import STRUCTS, Kind
+from iotdb_cluster.wire.idl import Kind
 from iotdb_cluster.wire.limits import Limits
 from iotdb_cluster.wire.walk import Budget
 
@@ -81,6 +81,7 @@ def node_codec(limits: Limits) -> Codec:
     """The codec of a node: it reads `insertRowInBatch` as `RowBatch`."""
     codec = Codec(limits)
     codec.try_reader_first("insertRowInBatch", partial(_read_rows, RowNamesReader(limits)))
+    codec.try_reader_first("insert", partial(read_row, limits.string_bytes))
     return codec
 
 
@@ -96,13 +97,7 @@ def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
     return blocks_of_rows(devices, times, names, values)
 
 
-def _encoded(value: structs.TSStatus) -> bytes:
-    parts: list[bytes] = []
-    writer_of(STRUCTS["TSStatus"])(value, parts.append)
-    return b"".join(parts)
-
-
-_WRITTEN = _encoded(status())
+_WRITTEN = encoded_status(status())
 _ANSWER = struct.pack(">BhBhq", Kind.STRUCT, 0, Kind.I64, 1, 0)
 
 

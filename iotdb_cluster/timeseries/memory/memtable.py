@@ -196,7 +196,7 @@ class MemoryTable:
             return self.add_row(_single_row(rows), clean)
         follows_waiting_rows = bool(self.rows) and not self._row_devices.isdisjoint(rows.devices)
         grown = self.settle() if follows_waiting_rows else 0
-        if is_sparse(rows.points, len(rows), len(rows.columns)):
+        if type(rows.columns) is not NumberArrays and is_sparse(rows.points, len(rows), len(rows.columns)):
             rows = replace(rows, columns=SparseColumns.of(len(rows), cells_of(rows.columns, len(rows))))
         return grown + self._append(rows, clean)
 
