@@ -9,6 +9,7 @@ LONGEST_WAIT_S = 0.1
 """The largest requests take half a second each. The others, such as entries from a leader, do not wait that long."""
 
 _TURN = threading.Lock()
+_NO_TURN = nullcontext()
 
 
 def turn_of(request: bytes) -> AbstractContextManager[None]:
@@ -17,7 +18,7 @@ def turn_of(request: bytes) -> AbstractContextManager[None]:
     Python runs one thread at a time, but numpy lets the others run in each of its operations. Rows of many devices need
     hundreds of them. If several requests are at work, most of these operations cause a thread switch.
     """
-    return _turn() if len(request) >= LARGE_BYTES else nullcontext()
+    return _turn() if len(request) >= LARGE_BYTES else _NO_TURN
 
 
 @contextmanager

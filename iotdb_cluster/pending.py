@@ -58,7 +58,7 @@ class Pending(Generic[T]):
 
     def result(self) -> T:
         """Return the value or raise the error. It must be done."""
-        if not self.done:
+        if self._callbacks is not None:
             raise RuntimeError("the result of a pending value was read before it was settled")
         if self._error is not None:
             raise self._error
@@ -134,8 +134,8 @@ class Within(Generic[T]):
     def __await__(self) -> Generator[Suspension, None, T]:
         if not self.pending.done:
             yield self
-        if not self.pending.done:
-            raise self.error or OutcomeUnknown("the deadline of the call passed before there was an answer")
+            if not self.pending.done:
+                raise self.error or OutcomeUnknown("the deadline of the call passed before there was an answer")
         return self.pending.result()
 
 

@@ -39,6 +39,9 @@ FOLD_SHARE = 20
 FOLD_BURST_MS = 600_000
 """Folds may run for this long without a pause, if they have not used their share before."""
 
+CHECKS_PER_LIMIT = 1_000
+"""While single writes come, the flusher checks so often until memory or the log has reached its limit."""
+
 PHASES = 3
 """The replicas of a group flush at this many different times."""
 
@@ -87,6 +90,10 @@ class Flusher:
         """The bytes that a compaction could use at the last check."""
         self._flushed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
         """When the last flush ended, and when all folds so far will be within their share of the time."""
+        self._last_turn = (0, 0)
+        """The last entry and the number of all points that were applied at the end of the last turn."""
+        self._check_at_index = self._check_at_bytes = 0
+        """The entry and the size of memory from which on even a single write causes a check."""
         self.needed_from: LogIndex | None = None
         """The entry up to which a repair of this replica pulls files. It needs the log from there on."""
 
@@ -103,10 +110,12 @@ class Flusher:
 
     def after_turn(self) -> None:
         """Begin the next job, if one is due: a flush, else a compaction."""
-        if self._job is not None:
+        if self._job is not None or self._was_small_write():
             return
         member = self._member
         store = member.store
+        self._check_at_index = member.applied.index + member.context.settings.log_keep_entries // CHECKS_PER_LIMIT
+        self._check_at_bytes = store.memory_bytes + store.memtable_limit_bytes // CHECKS_PER_LIMIT
         self._may_fold |= store.use_format(self._cluster_format())
         self._may_compact |= store.use_splits(self._splits(member.group))
         # A file that was too large to be split may fit now.
@@ -136,6 +145,19 @@ class Flusher:
             self._may_compact = split is not None
             if split is not None:
                 self.run(split, lambda: self._finish(split))
+
+    def _was_small_write(self) -> bool:
+        """True if this turn has applied one write, and the group has hardly grown since the last check.
+
+        Checking for jobs after each single row would take a twentieth of its time. Any other turn checks, so a job that
+        is due waits for the next heartbeat at most.
+        """
+        store, index = self._member.store, self._member.applied.index
+        last_index, last_points = self._last_turn
+        self._last_turn = _, points = index, store.applied_points
+        is_one_write = index == last_index + 1 and points > last_points
+        is_small = index < self._check_at_index and store.memory_bytes < self._check_at_bytes
+        return is_one_write and is_small and not self._is_requested
 
     def _is_log_too_long(self) -> bool:
         """True if the log has too many entries or bytes that no file covers. Only a flush lets it drop them."""

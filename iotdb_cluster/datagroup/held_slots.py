@@ -77,7 +77,8 @@ class HeldSlots:
 
     def check(self, plan: Plan, named: Sequence[Slot] = ()) -> None:
         """Raise `SlotMoving` if a plan needs a slot that is not served. The plan then has no effect."""
-        check_served(self.states, None, named)
+        if named:
+            check_served(self.states, None, named)
         match plan:
             case InsertPlan() | TabletPlan():
                 if plan.device:

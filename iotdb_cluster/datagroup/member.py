@@ -161,6 +161,8 @@ class DataGroupMember(RaftMember):
             prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
         applied = await self._propose_prepared(prepared, deadline) if prepared.payloads else []
         outcomes = prepared.outcomes(applied)
+        if not any(applied):
+            return outcomes
         for position, result in enumerate(prepared.results):
             if (
                 isinstance(result, PlannedBlock)
@@ -233,9 +235,9 @@ class DataGroupMember(RaftMember):
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
         """Step events, but refuse entries if the disk is nearly full or if files of an install are missing."""
-        super().step_all(
-            [event for event in events if type(event) is not Received or not self._is_refused(event)], now_ms
-        )
+        if Received in map(type, events):
+            events = [event for event in events if type(event) is not Received or not self._is_refused(event)]
+        super().step_all(events, now_ms)
         self.installs.forget_dropped()
 
     def _is_refused(self, event: Received) -> bool:

@@ -120,10 +120,10 @@ class GroupLog:
         if not self.base.present and not isinstance(record, ResetRecord):
             raise Fault(f"group {self.group} has no replica here and cannot save {type(record).__name__}")
         match record:
+            case EntriesRecord():
+                self._append(record.entries, sequence)
             case HardStateRecord(_, hard_state):
                 self.base = replace(self.base, hard_state=hard_state)
-            case EntriesRecord(_, entries):
-                self._append(entries, sequence)
             case SnapshotPointRecord(_, last, membership, drop_log):
                 if last.index < self.base.snapshot.index:
                     raise Fault(f"group {self.group} cannot go back from {self.base.snapshot} to the snapshot {last}")
@@ -190,13 +190,15 @@ class GroupLog:
         if not entries:
             return
         first = entries[0].index
-        if not self.first_index <= first <= self.last_index + 1:
+        follows = first == self.last_index + 1
+        if not (follows or self.first_index <= first <= self.last_index):
             raise Fault(
                 f"group {self.group} cannot save entry {first}: its log has {self.first_index} to {self.last_index}"
             )
         if entries[-1].index != first + len(entries) - 1:
             raise Fault(f"group {self.group} cannot save entries from {first} on: there is a gap")
-        self._truncate(first)
+        if not follows:
+            self._truncate(first)
         self._entries += entries
         self._extend(first, sequence, stored_size(entries))
 

@@ -121,7 +121,7 @@ class Journal:
         self._failed = False
         # The first part is room for the header of the batch.
         self._parts: list[bytes] = [batch_room()]
-        self._unsynced_bytes = 0
+        self.unsynced_bytes = 0
         self._has_mark = True
         """False if no mark follows the last batch."""
         self._quiet_at = -1
@@ -219,7 +219,7 @@ class Journal:
 
     def sync(self) -> None:
         """Make everything saved durable with one write and one sync."""
-        if self._unsynced_bytes or self._failed:
+        if self.unsynced_bytes or self._failed:
             self._guarded(self._write_batch)
 
     def maintain(self, now_ms: int) -> bool:
@@ -251,10 +251,6 @@ class Journal:
         self._state.use.check(counted)
         present = {*self._state.older, self._current.header.sequence}
         assert counted.keys() <= present, (counted, present)
-
-    @property
-    def unsynced_bytes(self) -> int:
-        return self._unsynced_bytes
 
     @property
     def total_bytes(self) -> int:
@@ -296,7 +292,7 @@ class Journal:
         if log is None:
             raise Fault(f"group {record.group} was never created here and cannot save {type(record).__name__}")
         log.apply(record, self._current.header.sequence)
-        self._unsynced_bytes += encode_record(record, self._parts)
+        self.unsynced_bytes += encode_record(record, self._parts)
 
     @property
     def _has_notes(self) -> bool:
@@ -319,7 +315,7 @@ class Journal:
         self._notes_sync_at_ms = None
         self._current.write_durably(bytearray().join(self._parts), self._state.needed_from)
         self._parts = [batch_room()]
-        self._unsynced_bytes = 0
+        self.unsynced_bytes = 0
         self._has_mark = False
         self._syncs.add(perf_counter() - begun_at_s)
 

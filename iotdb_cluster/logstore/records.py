@@ -7,6 +7,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from operator import attrgetter
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.entries import Entry
@@ -24,6 +25,7 @@ _FLAG = struct.Struct(">?")
 _SIZE = struct.Struct(">I")
 _LENGTH_BYTES = 4
 _FRAMED_BYTES = _FRAME.size - _LENGTH_BYTES
+_BODY_OF = attrgetter("body")
 ENTRY_OVERHEAD_BYTES = _ENTRY.size
 INITIAL_HARD_STATE = HardState()
 
@@ -119,16 +121,23 @@ Record = LogRecord | CommitIndexRecord | HistoryRecord
 
 def stored_size(entries: Sequence[Entry]) -> int:
     """Bytes of these entries in a record."""
-    return sum([len(entry.body) for entry in entries]) + ENTRY_OVERHEAD_BYTES * len(entries)
+    return sum(map(len, map(_BODY_OF, entries))) + ENTRY_OVERHEAD_BYTES * len(entries)
 
 
 def encode_record(record: Record, parts: list[bytes]) -> int:
     """Append the bytes of a record to `parts` and return their number. Entry bodies are not copied."""
     match record:
+        # Each write has these two records. Cases are tried in their order.
+        case EntriesRecord():
+            return _framed(parts, RecordKind.ENTRIES, record.group, b"", record.entries)
+        case CommitIndexRecord():
+            parts += (
+                _FRAME.pack(_FRAMED_BYTES + _INDEX.size, RecordKind.COMMIT_INDEX, record.group),
+                _INDEX.pack(record.index),
+            )
+            return _FRAME.size + _INDEX.size
         case HardStateRecord(group, hard_state):
             return _framed(parts, RecordKind.HARD_STATE, group, _hard_state(hard_state))
-        case EntriesRecord(group, entries):
-            return _framed(parts, RecordKind.ENTRIES, group, b"", entries)
         case SnapshotPointRecord(group, last, membership, drop_log):
             payload = _FLAG.pack(drop_log) + _entry_id(last) + membership.encode()
             return _framed(parts, RecordKind.SNAPSHOT_POINT, group, payload)
@@ -136,8 +145,6 @@ def encode_record(record: Record, parts: list[bytes]) -> int:
             return _framed(parts, RecordKind.RESET, group, _base(base))
         case CarriedRecord(group, base, entries):
             return _framed(parts, RecordKind.CARRIED, group, _base(base), entries)
-        case CommitIndexRecord(group, index):
-            return _framed(parts, RecordKind.COMMIT_INDEX, group, _INDEX.pack(index))
         case HistoryRecord(group, history):
             return _framed(parts, RecordKind.HISTORY, group, encode_history(history))
 

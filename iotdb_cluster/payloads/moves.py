@@ -147,8 +147,9 @@ def read_adoption(body: bytes) -> Adoption:
 
 def in_slots(slots: Sequence[Slot], plan: bytes) -> bytes:
     """A plan that has an effect only if its group serves these slots. Only those of spread databases are named."""
-    named = [slot for slot in slots if slot >= SLOT_COUNT]
-    return PlanKind.IN_SLOTS.to_bytes() + encode_slots(named) + plan if named else plan
+    if not slots or max(slots) < SLOT_COUNT:
+        return plan
+    return PlanKind.IN_SLOTS.to_bytes() + encode_slots([slot for slot in slots if slot >= SLOT_COUNT]) + plan
 
 
 def named_slots(data: bytes) -> tuple[tuple[Slot, ...], bytes]:

@@ -131,7 +131,10 @@ class RaftView:
     @property
     def leads_alone(self) -> bool:
         """True for a leader whose group has no other member. No other leader can exist before its next step."""
-        return not self.progress and self.has_committed_own_term and self.log.membership_index <= self.commit_index
+        leadership, state = self._leadership, self._state
+        if leadership is None or leadership.progress:
+            return False
+        return leadership.has_committed_own_term and state.log.membership_index <= state.commit_index
 
     @property
     def is_handing_over(self) -> bool:

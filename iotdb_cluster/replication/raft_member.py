@@ -183,6 +183,9 @@ class RaftMember(ABC):
                 runtime.journal.save_entries(self.group, effect.entries)
                 runtime.entries_saved(self.group, effect.entries[-1].id)
                 self.entries_saved(effect.entries)
+            case fx.Accepted():
+                assert isinstance(effect.token, ProposalBatch)
+                self._waiting.accepted(effect.token, effect.ids)
             case fx.SaveHardState():
                 runtime.journal.save_hard_state(self.group, effect.hard_state)
                 # A candidate's own vote counts only once it is durable.
@@ -190,9 +193,6 @@ class RaftMember(ABC):
             case fx.SaveSnapshotPoint():
                 runtime.journal.save_snapshot_point(self.group, effect.last, effect.membership, effect.drop_log)
                 self._note_history(effect.last.index)
-            case fx.Accepted():
-                assert isinstance(effect.token, ProposalBatch)
-                self._waiting.accepted(effect.token, effect.ids)
             case fx.Refused():
                 self._refused(effect)
             case fx.ReadConfirmed():

@@ -8,6 +8,7 @@ time.
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
+from operator import attrgetter
 from typing import Protocol, TypeVar
 
 from iotdb_cluster.clock import Clock
@@ -29,6 +30,8 @@ BEFORE_FIRST_TURN = 0
 TIDY_INTERVAL_MS = 100
 IDLE_MS = 1_000
 """Longest sleep of a runtime without groups."""
+
+_DEADLINE_OF = attrgetter("next_deadline_ms")
 
 
 class Steppable(Protocol):
@@ -195,7 +198,7 @@ class Runtime:
         batch_due_ms = self._batcher.hold([member.group for member in self._ordered if member.should_batch], now_ms)
         if more_to_do or self.backlog:
             return 0
-        due_ms = min((member.next_deadline_ms for member in self._ordered), default=now_ms + IDLE_MS)
+        due_ms: int = min(map(_DEADLINE_OF, self._ordered), default=now_ms + IDLE_MS)
         if batch_due_ms is not None:
             due_ms = min(due_ms, batch_due_ms)
         return max(0, due_ms - now_ms)
@@ -209,7 +212,7 @@ class Runtime:
         if not self._stepped:
             return ()
         stepped, self._stepped = self._stepped, set()
-        return tuple(member for member in self._ordered if member.group in stepped)
+        return tuple([member for member in self._ordered if member.group in stepped])
 
     def _tidy(self, now_ms: int) -> bool:
         """Maintain the log from time to time. True if it needs another turn now."""

@@ -106,14 +106,15 @@ class Stream:
         """Send what the socket takes without waiting. Return the rest for `end_send`, also after an error."""
         if self._tls is not None:
             prefix, message = b"", self._encrypt(self._tls, prefix + message)
-        sent = 0
-        with suppress(OSError):  # `end_send` meets it again
+        try:
             if len(message) > JOIN_BYTES:
                 sent = self.socket.sendmsg((prefix, message), (), socket.MSG_DONTWAIT)
                 if sent >= len(prefix):
                     return memoryview(message)[sent - len(prefix) :]
             else:
                 sent = self.socket.send(prefix + message, socket.MSG_DONTWAIT)
+        except OSError:
+            sent = 0  # `end_send` meets it again
         return b"" if sent == len(prefix) + len(message) else memoryview(prefix + message)[sent:]
 
     def end_send(self, rest: Bytes, ends_at_s: float) -> None:

@@ -42,6 +42,7 @@ KNOBS = {
     "turn_us": 20,
     # Nothing is flushed, and the log needs no second segment.
     "memtable_limit_bytes": 256 * MIB,
+    "log_keep_entries": 20_000,
     "segment_max_bytes": 256 * MIB,
     "inflight_appends_max": 1,
 }

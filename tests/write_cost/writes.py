@@ -7,6 +7,9 @@ from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
+from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.types.block import Block, NumberColumns
+from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs_v3
 from iotdb_cluster.wire.idl import STRUCTS
@@ -79,6 +82,23 @@ def records(session, database, *, kinds=1, are_devices_changing=False):
             devices = random.sample(range(FLEET), ROWS)
 
 
+def blocks(session, database, *, kinds):
+    """What a gateway makes of line protocol for changing devices: a block for each measurement."""
+    random, devices = Random(1), range(FLEET)
+    for time in itertools.count():
+        plans = []
+        for kind in range(kinds):
+            paths = tuple(sorted(f"{database}.m{kind}.d{device}" for device in devices if device % kinds == kind))
+            ends, times = (
+                struct.pack(f"<{len(paths)}i", *range(1, len(paths) + 1)),
+                struct.pack("<q", time) * len(paths),
+            )
+            heads = tuple((f"{name}_{kind}", DataType.DOUBLE, ()) for name in NAMES)
+            plans.append(BlockPlan("root", Block(paths, ends, times, NumberColumns(heads, bytes(len(times) * FIELDS)))))
+        yield STRUCTS["InsertBlocksRequest"].make(sessionId=session, blocks=list(map(encode_plan, plans)))
+        devices = random.sample(range(FLEET), ROWS)
+
+
 WRITES = {
     "row": Write("insertRecord", rows),
     "2020 row": Write("insert", rows_2020, is_current=False),
@@ -87,4 +107,5 @@ WRITES = {
     "records": Write("insertRecords", records),
     "records of changing devices": Write("insertRecords", partial(records, are_devices_changing=True)),
     "records of 20 kinds": Write("insertRecords", partial(records, kinds=20)),
+    "blocks of 50 kinds": Write("insertBlocks", partial(blocks, kinds=50), is_current=False),
 }
