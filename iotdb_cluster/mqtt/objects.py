@@ -70,9 +70,7 @@ class ObjectReader:
         if kinds <= _SINGLE_TYPES and not (str in kinds and any(map(_may_be_json, record.values()))):
             return record
         values: dict[str, Any] = {}
-        for name, value in self._leaves(position, record, "", inner):
-            if values.setdefault(name, value) != value:
-                self._remarks.refuse(position, f"two values would become the measurement '{shown(name)}'")
+        self._flatten(position, record, "", values, inner)
         return values
 
     def split(self, position: int, subject: str, text: str) -> Objects | None:
@@ -91,26 +89,34 @@ class ObjectReader:
             self._remarks.refuse(position, found.fault)
         return found.records[0] if text.startswith("{") else found.records
 
-    def _leaves(
-        self, position: int, record: dict[str, Any], above: str, inner: _Objects | None
-    ) -> Iterator[tuple[str, object]]:
-        for key, written in record.items():
-            name = above + key
-            value = self._unwrapped(position, name, written) if _may_be_json(written) else written
-            if not isinstance(value, dict | list):
-                if value is not None:
-                    yield name, value
-            elif len(name) > MAX_PATH_CHARACTERS:
-                raise BadMessage(f"the keys from '{shown(name)}' on are too long for a path")
-            elif inner is not None and name in self._row_names and (rows := _objects_in(value)) is not None:
-                inner += rows
-            elif isinstance(value, dict):
-                yield from self._leaves(position, value, f"{name}_", inner)
-            elif self._mapping.splits_lists and len(value) <= LIST_MAX_ITEMS:
-                yield from self._leaves(position, {str(at): each for at, each in enumerate(value)}, f"{name}_", inner)
-            else:
-                self._note_list(position, name, value)
-                yield name, value
+    def _flatten(
+        self, position: int, record: dict[str, Any], above: str, values: dict[str, Any], inner: _Objects | None
+    ) -> None:
+        for key, value in record.items():
+            name, kept = above + key, value
+            if type(value) not in NUMBER_TYPES:
+                kept = self._open(position, name, value, values, inner)
+            if kept is not None and values.setdefault(name, kept) != kept:
+                self._remarks.refuse(position, f"two values would become the measurement '{shown(name)}'")
+
+    def _open(self, position: int, name: str, value: Any, values: dict[str, Any], inner: _Objects | None) -> object:
+        """Add the parts of an object or a list to `values` or `inner`. Returns a value that stays whole."""
+        if _may_be_json(value):
+            value = self._unwrapped(position, name, value)
+        if type(value) is not dict and type(value) is not list:
+            return value
+        if len(name) > MAX_PATH_CHARACTERS:
+            raise BadMessage(f"the keys from '{shown(name)}' on are too long for a path")
+        if inner is not None and name in self._row_names and (rows := _objects_in(value)) is not None:
+            inner += rows
+        elif isinstance(value, dict):
+            self._flatten(position, value, f"{name}_", values, inner)
+        elif self._mapping.splits_lists and len(value) <= LIST_MAX_ITEMS:
+            self._flatten(position, {str(at): each for at, each in enumerate(value)}, f"{name}_", values, inner)
+        else:
+            self._note_list(position, name, value)
+            return value
+        return None
 
     def _note_list(self, position: int, name: str, items: list[Any]) -> None:
         kinds = set(map(type, items))

@@ -5,15 +5,16 @@ several subscribers choose the same series, also after a restart, and a repair b
 """
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Protocol
 
-from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
 from iotdb_cluster.line_protocol.values import add_reason
 from iotdb_cluster.mqtt.remarks import About, Remarks, series_text
 from iotdb_cluster.mqtt.values import Point, parse_string
 from iotdb_cluster.types import second_series
 from iotdb_cluster.types.old_wording import BELOW_SERIES
-from iotdb_cluster.types.paths import MAX_LEVELS, name_of, nodes_of, series_path
+from iotdb_cluster.types.paths import MAX_LEVELS, check_series, name_of, nodes_of, series_path
 
 Write = Callable[[Sequence[Point]], Mapping[int, RequestError]]
 """Writes points, and returns the errors of the refused ones by position. It raises the errors that may pass."""
@@ -22,6 +23,8 @@ _Attempts = Generator[Point, RequestError | None, RequestError | None]
 """Yields points to write, and gets the outcome of each. Returns an error if the value is stored nowhere."""
 
 _LEAST_LEVELS_OF_SERIES = 3
+_GUESSES_MAX_COUNT = 50_000
+"""Bounds the work for a batch that is full of marks. Further marks without a series of their own are gaps."""
 
 
 class FindTexts(Protocol):
@@ -45,19 +48,20 @@ class Placement:
             following = [(each, point) for each, outcome in running if (point := _next_point(each, outcome))]
             if not following:
                 return written
-            errors = self._write([point for _, point in following])
+            errors = self._write_legal([point for _, point in following])
             written += [point for at, (_, point) in enumerate(following) if at not in errors]
             running = [(attempts, errors.get(at)) for at, (attempts, _) in enumerate(following)]
 
     def place_marks(self, marks: Sequence[Point], find_texts: FindTexts) -> list[Point]:
         """Write the marks that have a TEXT series, and return them. There, "none" may end a fault. Others are gaps."""
         examples = {(each.device, each.name): each for each in marks}
-        found = {series: series for series in find_texts(list(examples.values()), is_guess=False)}
+        own = [each for each in examples.values() if not _fault_of(each)]
+        found = {series: series for series in find_texts(own, is_guess=False)}
+        others = ((each, other) for each in own if each[1:3] not in found for other in self._other_places(each))
         guesses = {
-            (other.device, other.name): (series, other)
-            for series, example in examples.items()
-            if series not in found
-            for other in self._other_places(example)
+            (other.device, other.name): ((each.device, each.name), other)
+            for each, other in islice(others, _GUESSES_MAX_COUNT)
+            if not _fault_of(other)
         }
         for other in find_texts([point for _, point in guesses.values()], is_guess=True):
             found.setdefault(guesses[other][0], other)
@@ -70,6 +74,14 @@ class Placement:
         for at, error in errors.items():
             add_reason(self._remarks.refused, strings[at].position, name_of(strings[at].name), error.message)
         return [each for at, each in enumerate(strings) if at not in errors]
+
+    def _write_legal(self, points: Sequence[Point]) -> dict[int, RequestError]:
+        """A suffix can make a path too long. That must cost only its own value."""
+        errors: dict[int, RequestError] = {at: error for at, each in enumerate(points) if (error := _fault_of(each))}
+        places = [at for at in range(len(points)) if at not in errors]
+        if places:
+            errors |= {places[at]: error for at, error in self._write([points[at] for at in places]).items()}
+        return errors
 
     def _other_places(self, point: Point) -> Iterator[Point]:
         """Where earlier strings of this series may have gone."""
@@ -129,6 +141,14 @@ class Placement:
     def _tell(self, sent: Point, stored: Point, cause: RequestError) -> None:
         own, other = series_text(sent.device, sent.name), series_text(stored.device, stored.name)
         self._remarks.note(sent.position, About.OTHER_SERIES, other, f"{other} takes values of {own} ({cause.message})")
+
+
+def _fault_of(point: Point) -> PathIllegal | None:
+    try:
+        check_series(series_path(point.device, point.name))
+    except PathIllegal as error:
+        return error
+    return None
 
 
 def _beside(nodes: Sequence[str], count: int) -> str:

@@ -141,7 +141,8 @@ class RecordReader:
     def _add(self, position: int, device: str, values: dict[str, Any], time: object, time_form: str | None) -> None:
         marks: dict[str, str] = {}
         if not NUMBER_TYPES.issuperset(map(type, values.values())):
-            marks = self._without_bad(position, self._strings.convert(position, device, values))
+            marks = self._strings.convert(position, device, values)
+            marks = marks and self._without_bad(position, marks)
         try:
             row = self.collector.row_of(values) if values else None
         except (PathIllegal, UnicodeEncodeError):

@@ -21,6 +21,10 @@ class SubscriberSession(Session):
         super().__init__(*arguments, **options)
         self._account.configuration = {REPORTS_REFUSALS: "true"}
 
+    def write_to_leaders(self, *, is_wanted: bool) -> None:
+        """Turn the option `direct` of the session on or off."""
+        self._logins.is_direct = is_wanted
+
     def report_refusal(self, causes: Sequence[str]) -> None:
         """Add an entry to SHOW REFUSED WRITES. If that fails, the log still has the causes."""
         shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]

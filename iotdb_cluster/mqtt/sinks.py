@@ -32,8 +32,10 @@ _CODES_OF_BAD_VALUES = frozenset(
     }
 )
 
-
 _CAUSES_REPORTED = 5
+PROBES_OF_REQUEST = 1_000
+BACKLOG_MIN_MESSAGES = 500
+"""Smaller batches go to one node. They gain nothing from the leaders, whose search can delay the times of arrival."""
 
 
 class Stored(NamedTuple):
@@ -67,6 +69,7 @@ class ClusterSink:
         return self._session.precision
 
     def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
+        self._session.write_to_leaders(is_wanted=len(messages) >= BACKLOG_MIN_MESSAGES)
         try:
             stored = self._store(decoded)
         except RequestError as error:
@@ -89,7 +92,11 @@ class ClusterSink:
         return Stored(outcome.points + len(placed), remarks)
 
     def _find_texts(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:
-        refusals = self._session.probe(points) if points else {}
+        refusals = {
+            start + at: error
+            for start in range(0, len(points), PROBES_OF_REQUEST)
+            for at, error in self._session.probe(points[start : start + PROBES_OF_REQUEST]).items()
+        }
         for error in filter(_may_pass, refusals.values()):
             if not is_guess or error.code != StatusCode.NO_PERMISSION_ERROR:
                 raise error

@@ -38,7 +38,7 @@ class StringReader:
         return marks
 
     def _value_of(self, position: int, device: str, name: str, text: str) -> Value:
-        if any(fnmatchcase(name, pattern) for pattern in self._numeric_names):
+        if self._numeric_names and any(fnmatchcase(name, pattern) for pattern in self._numeric_names):
             if (switch := _SWITCH_STATES.get(text.lower())) is not None:
                 return switch
             if (parsed := parse_string(text)) is None:

@@ -152,6 +152,8 @@ class RowCollector(RowBuilder):
     def __init__(self) -> None:
         super().__init__()
         self._numeric_shapes: dict[tuple[str, ...], int] = {}
+        self._mixed_shapes: dict[tuple[tuple[str, ...], tuple[DataType, ...]], tuple[int, str]] = {}
+        """The number and the format for `struct`, by names and types."""
         self._shape_numbers: dict[Shape, int] = {}
 
     def row_of(self, record: Mapping[str, Any]) -> PackedRow:
@@ -167,13 +169,12 @@ class RowCollector(RowBuilder):
         return PackedRow(number, struct.pack(f"{len(keys)}d", *values))
 
     def _mixed_row(self, record: Mapping[str, Any]) -> PackedRow:
-        fields, numbers = [], []
-        for key, value in record.items():
-            data_type, number = self._typed(value)
-            fields.append((key, data_type))
-            numbers.append(number)
-        packed = struct.pack(struct_format([data_type for _, data_type in fields]), *numbers)
-        return PackedRow(self._number_of(fields), packed)
+        types, numbers = zip(*map(self._typed, record.values()), strict=True)
+        key = (tuple(record), types)
+        if (known := self._mixed_shapes.get(key)) is None:
+            known = self._mixed_shapes[key] = (self._number_of(list(zip(*key, strict=True))), struct_format(types))
+        number, form = known
+        return PackedRow(number, struct.pack(form, *numbers))
 
     def _typed(self, value: Any) -> tuple[DataType, float]:
         if (data_type := type_of(value)) is not DataType.TEXT:

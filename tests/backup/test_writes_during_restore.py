@@ -5,8 +5,13 @@ import pytest
 from iotdb_cluster.backup import restores
 from iotdb_cluster.client.statuses import error_of, is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.mqtt.decoder import Decoder
+from iotdb_cluster.mqtt.mapping import Mapping
+from iotdb_cluster.mqtt.session import SubscriberSession
+from iotdb_cluster.mqtt.sinks import ClusterSink
 from tests.backup.faults import power_cut
 from tests.gateway.rig import gateway
+from tests.mqtt.messages import message
 
 RECORDS = {
     "devices": ["root.plant.d"],
@@ -31,7 +36,11 @@ def test_collectors_are_told_to_retry_until_the_restore_has_ended(server, tmp_pa
         patch.setattr(restores, "RestoreDone", power_cut)
         server.refusal("restore", tmp_path / "backup")
 
-    with gateway([server.node.client_address]) as http:
+    with gateway([server.node.client_address]) as http, SubscriberSession([server.node.client_address]) as session:
+        subscriber, messages = ClusterSink(session, "root.plant"), [message('{"w": 6}', "d")]
+        decoded = Decoder(Mapping("root.plant"), session.precision).decode(messages)
+        with pytest.raises(RequestError, match="is being restored"):
+            subscriber.store(messages, decoded)
         assert [503, 503, 503] == statuses()
         with pytest.raises(RequestError, match="is being restored") as refusal:
             server.sql("INSERT INTO root.plant.d(time, v) VALUES (5, 5)")
@@ -39,6 +48,7 @@ def test_collectors_are_told_to_retry_until_the_restore_has_ended(server, tmp_pa
 
         server.run("restore", tmp_path / "backup")
         assert [204, 204, 200] == statuses()
+        assert 1 == subscriber.store(messages, decoded).points
     assert [(1, 1.0), (2, 2.0), (4, 4.0)] == server.sql("SELECT v FROM root.plant.d")
 
 

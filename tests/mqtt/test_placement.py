@@ -7,13 +7,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from iotdb_cluster.client.logins import Logins
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode, StatusError
+from iotdb_cluster.mqtt import sinks
 from iotdb_cluster.mqtt.decoder import Decoder
 from iotdb_cluster.mqtt.dry_run import printing_sink
 from iotdb_cluster.mqtt.mapping import Mapping
 from iotdb_cluster.mqtt.topics import Template
 from iotdb_cluster.types.old_wording import BEING_RESTORED
+from iotdb_cluster.types.paths import MAX_LEVELS, MAX_PATH_CHARACTERS
 from tests.mqtt.plant import NOW_MS, Plant
 
 pytestmark = pytest.mark.slow
@@ -73,24 +76,54 @@ def test_a_field_of_line_protocol_may_change_its_type(root, collector):
     assert {"m.v": {0: 1}, "m.v__number": {1: 1.5}, "m.w": {1: 2}} == plant.points()
 
 
-def test_values_that_got_a_series_are_no_refused_writes(root, collector):
+@pytest.mark.parametrize("short_by", [0, 1, 8, 30])
+@pytest.mark.parametrize("limit", ["characters of a key", "characters of a topic", "levels"])
+def test_a_path_at_its_limit_blocks_no_other_message(root, collector, limit, short_by):
     plant = Plant(root, collector)
+    name = "k" * (MAX_PATH_CHARACTERS - len(f"{plant.prefix}.d.") - short_by)
+    topic = {
+        "characters of a key": "k" * (MAX_PATH_CHARACTERS - len("root.d.") - short_by),
+        "characters of a topic": f"d/{name}",
+        "levels": "/".join((MAX_LEVELS - 3 - short_by) * "d"),
+    }[limit]
+    for each in plant.arrived((topic, "1"), (topic, "ERR"), (f"{topic}/x", "2"), (f"{topic}/x", "n/a"), (topic, "n/a")):
+        plant.store([each])
+    plant.store(plant.arrived(("other", "3")))
+    assert {5: 3} == plant.points()["other"]
+
+
+def test_a_message_with_very_many_marks_is_probed_in_small_requests(root, collector, monkeypatch):
+    monkeypatch.setattr(sinks, "PROBES_OF_REQUEST", 3)
+    plant = Plant(root, collector)
+    plant.store(plant.arrived(("d/k7", "hot")))
+    plant.store(plant.arrived(("d", json.dumps({f"k{number}": "none" for number in range(10)}))))
+    assert {"d.k7": {0: "hot", 1: "none"}} == plant.points()
+
+
+def test_values_that_got_a_series_are_no_refused_writes(root, collector):
+    plant, before = Plant(root, collector), list(root.query("SHOW REFUSED WRITES"))
     for each in plant.arrived(("t", "ERR"), ("t", "1"), ("u", "n/a")):
         plant.store([each])
-    assert [] == list(root.query("SHOW REFUSED WRITES"))
+    assert before == list(root.query("SHOW REFUSED WRITES"))
 
 
-@pytest.mark.parametrize(
-    "code", [StatusCode.PARTITION_NOT_READY, StatusCode.METADATA_ERROR], ids=["this release", "0.4.0"]
-)
-def test_a_restore_makes_the_subscriber_wait(root, collector, monkeypatch, code):
+def test_a_restore_at_a_node_of_0_4_0_makes_the_subscriber_wait(root, collector, monkeypatch):
     def refuse(*_):
-        raise StatusError(f"the database root.p {BEING_RESTORED}", code)
+        raise StatusError(f"the database root.p {BEING_RESTORED}", StatusCode.METADATA_ERROR)
 
     monkeypatch.setattr(Session, "insert_columns", refuse)
     plant = Plant(root, collector)
     with pytest.raises(RequestError, match="restored"):
         plant.store(plant.arrived(("t", "1")))
+
+
+@pytest.mark.parametrize("count", [sinks.BACKLOG_MIN_MESSAGES - 1, sinks.BACKLOG_MIN_MESSAGES])
+def test_only_a_backlog_looks_for_the_leaders(root, collector, monkeypatch, count):
+    searches, search = [], Logins.failovers_for
+    monkeypatch.setattr(Logins, "failovers_for", lambda *given: searches.append(given) or search(*given))
+    plant = Plant(root, collector)
+    plant.store(plant.arrived(*count * [("t", "1")]))
+    assert (count >= sinks.BACKLOG_MIN_MESSAGES, count) == (bool(searches), len(plant.points()["t"]))
 
 
 def test_a_dry_run_shows_the_clashes_with_existing_series(node, root, collector):

@@ -145,3 +145,53 @@ def test_no_point_is_lost_when_the_subscriber_the_broker_and_a_leader_are_killed
         for device in range(DEVICES):
             expected = [(T + number, float(number), f"s{number}") for number in range(device, count, DEVICES)]
             assert expected == [tuple(row) for row in session.query(f"SELECT v, s FROM root.plant.hall.d{device}")]
+
+
+def odd_messages(numbers):
+    """Each device begins with a word, and has a topic below that of its value."""
+    for number in numbers:
+        device, values = f"hall/d{number % 40}", {f"s{at}": number for at in range(10)}
+        if number < 40:
+            yield f"{device}/relay", "on"
+        temperature = "ERR" if number < 40 else number
+        yield device, json.dumps({"ts": T + number, "t": temperature, **values})
+        yield f"{device}/relay", json.dumps({"ts": T + number, "power": number})
+
+
+@pytest.mark.long
+def test_a_collector_stores_odd_devices_and_a_backlog_while_a_node_dies(cluster, tmp_path):
+    addresses = [(node.ip, node.client_port) for node in cluster.nodes]
+    options = ["--node", ",".join(f"{ip}:{port}" for ip, port in addresses), "--client-id", "plant1"]
+    options += ["--user", "collector", "--password", "a long password", "--topic", "hall/#", "--topic", "+/+/relay"]
+    count = 6_000
+
+    def stored(series):
+        return sum(sum(row) for row in session.query(f"SELECT count({series}) FROM root.plant.hall"))
+
+    def job():
+        with session.query("SHOW JOBS") as result:
+            return next((dict(zip(result.columns, row, strict=True)) for row in result), {})
+
+    with (
+        Session(addresses, dialect="current") as session,
+        Mosquitto(tmp_path / "broker", *free_ports(1)) as mosquitto,
+    ):
+        session.execute("CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM=3")
+        session.execute("CREATE USER collector 'a long password'")
+        with Command(tmp_path, mosquitto.url, *options).running() as command:
+            wait_for(job, "it reports before its first message")
+            mosquitto.publish(*odd_messages(range(40)))
+            wait_for(lambda: job()["State"] == "WAITING", "it waits for its privilege", 60)
+            session.execute("GRANT WRITE_DATA ON root.plant.** TO USER collector")
+            wait_for(lambda: stored("*.t") == stored("**.power") == 40, "the first messages are written", 60)
+            command.kill()
+            mosquitto.publish(*odd_messages(range(40, count)))
+            command.start()
+            wait_for(lambda: stored("*.s0") > 40, "the backlog has begun", 60)
+            cluster.kill(leader_of_most(cluster))
+            mosquitto.publish(("hall/last", "{"))
+            wait_for(lambda: job()["State"] == "DROPPING", "it has reached the last message", 120)
+        assert "bad_messages=1" in job()["Counts"] and job()["LastDrop"].startswith("topic hall/last")
+        found = [stored(series) for series in ("*.s9", "*.t", "*.t__number", "**.power")]
+        assert [count, count, count - 40, count] == found
+        assert 40 == stored("*.relay") + stored("*.relay__text")
