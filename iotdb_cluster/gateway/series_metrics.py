@@ -31,7 +31,7 @@ _PATHS_OF_STATEMENT = 500
 _NUMBER_TYPES = frozenset({"INT32", "INT64", "FLOAT", "DOUBLE"})
 _TAKEN_LABELS = frozenset({"database", "device", "measurement", "job", "instance"})
 """Prometheus adds the last two itself."""
-_SUFFIXES_OF_VALUES = (second_series.NUMBER, second_series.BOOLEAN)
+_SUFFIXES_OF_VALUES = (second_series.NUMBER, second_series.INTEGER, second_series.BOOLEAN)
 _TIME = attrgetter("time_s")
 
 

@@ -11,10 +11,11 @@ from typing import Protocol
 from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
 from iotdb_cluster.line_protocol.values import add_reason
 from iotdb_cluster.mqtt.remarks import About, Remarks, series_text
-from iotdb_cluster.mqtt.values import Point, parse_string
+from iotdb_cluster.mqtt.values import Point, parse_string, type_of
 from iotdb_cluster.types import second_series
 from iotdb_cluster.types.old_wording import BELOW_SERIES
 from iotdb_cluster.types.paths import MAX_LEVELS, check_series, name_of, nodes_of, series_path
+from iotdb_cluster.types.schema import DataType
 
 Write = Callable[[Sequence[Point]], Mapping[int, RequestError]]
 """Writes points, and returns the errors of the refused ones by position. It raises the errors that may pass."""
@@ -22,6 +23,12 @@ Write = Callable[[Sequence[Point]], Mapping[int, RequestError]]
 _Attempts = Generator[Point, RequestError | None, RequestError | None]
 """Yields points to write, and gets the outcome of each. Returns an error if the value is stored nowhere."""
 
+_SUFFIXES = {
+    DataType.DOUBLE: second_series.NUMBER,
+    DataType.INT64: second_series.INTEGER,
+    DataType.BOOLEAN: second_series.BOOLEAN,
+    DataType.TEXT: second_series.TEXT,
+}
 _LEAST_LEVELS_OF_SERIES = 3
 _GUESSES_MAX_COUNT = 50_000
 """Bounds the work for a batch that is full of marks. Further marks without a series of their own are gaps."""
@@ -172,6 +179,4 @@ def _has_series_below(error: RequestError) -> bool:
 
 
 def _in_second_series(point: Point) -> Point:
-    suffixes: dict[type, str] = {str: second_series.TEXT, bool: second_series.BOOLEAN}
-    suffix = suffixes.get(type(point.value), second_series.NUMBER)
-    return point._replace(name=second_series.with_suffix(point.name, suffix))
+    return point._replace(name=second_series.with_suffix(point.name, _SUFFIXES[type_of(point.value)]))

@@ -2,6 +2,8 @@
 
 NUMBER, BOOLEAN, TEXT = "__number", "__boolean", "__text"
 """The suffixes of second series. Devices use names such as `serial_number` themselves, so these have two `_`."""
+INTEGER = "__integer"
+"""For whole numbers beyond 2^53. They would make the series of `NUMBER` an INT64, which takes no decimals."""
 
 
 def with_suffix(path: str, suffix: str) -> str:

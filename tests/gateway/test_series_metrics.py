@@ -75,10 +75,10 @@ def test_the_numbers_of_a_second_series_count_for_the_first_one(http, database, 
 
 
 def test_the_newest_value_of_a_series_and_its_second_ones_counts(http, database):
-    lines = ["m a=1i,b__number=1.5,0__boolean=t 1000", "m a__number=2.5,b=2i 2000"]
+    lines = ["m a=1i,b__number=1.5,0__boolean=t 1000", "m a__number=2.5,b__integer=2i 2000"]
     write(http, database, "\n".join(lines))
     values = numbers(scraped(http, f"root.{database}.**"), "value")
-    assert {"a": 2.5, "a__number": 2.5, "b": 2, "b__number": 1.5, "0": 1, "0__boolean": 1} == values
+    assert {"a": 2.5, "a__number": 2.5, "b": 2, "b__integer": 2, "b__number": 1.5, "0": 1, "0__boolean": 1} == values
     assert {"0": 1} == numbers(scraped(http, f"root.{database}.m.`0`"), "value")
 
 

@@ -41,7 +41,11 @@ pytestmark = pytest.mark.slow
         ),
         ([("d", '{"fault": "hot"}'), ("d", '{"fault": "none"}')], {"d.fault": {0: "hot", 1: "none"}}),
         ([("d", "on"), ("d/fault", "hot"), ("d/fault", "none")], {"d": {0: "on"}, "d_.fault": {1: "hot", 2: "none"}}),
-        ([("n", "1"), ("n", "9007199254740993")], {"n": {0: 1}, "n__number": {1: 9007199254740993}}),
+        ([("n", "1"), ("n", "9007199254740993")], {"n": {0: 1}, "n__integer": {1: 9007199254740993}}),
+        (
+            [("n", "true"), ("n", "9007199254740993"), ("n", "21.5")],
+            {"n": {0: True}, "n__integer": {1: 9007199254740993}, "n__number": {2: 21.5}},
+        ),
     ],
 )
 def test_a_value_that_its_series_cannot_take_gets_another_one(root, collector, sent, expected):
@@ -170,7 +174,7 @@ def pair_of(number, levels, value, form):
 
 
 def levels_of(series):
-    return tuple(re.sub(r"(__number|__text|__boolean|_+)$", "", level) for level in series.split("."))
+    return tuple(re.sub(r"(__number|__integer|__text|__boolean|_+)$", "", level) for level in series.split("."))
 
 
 def check_nothing_is_lost(plant, script):
