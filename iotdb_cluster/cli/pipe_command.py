@@ -25,14 +25,13 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.sql.times import duration_of
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.paths import check_database, stored_path
-from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
+from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, PipeRefused, check_pipe_name
 from iotdb_cluster.types.wording import counted
 
 log = structlog.get_logger()
 
 REFUSED_STATUS = 2
 """The exit status if another start would not help. A service manager should not restart the sender then."""
-INTERVAL_RANGE_MS = (100, 31 * 86_400_000)
 _DIFFERENCES_SHOWN = 200
 
 

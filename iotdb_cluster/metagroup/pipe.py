@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.continuous_query import (
     Loss,
     encode_backlog,
@@ -13,11 +14,20 @@ from iotdb_cluster.metagroup.continuous_query import (
 from iotdb_cluster.payloads.pipes import encode_database, read_database
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
-from iotdb_cluster.types.pipes import Database
+from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, Database
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 LEASE_MS = 45_000
 """A second sender may take over when the first one has made no step for so long."""
+
+_LAG_RANGE_MS, _LOSS_COUNT_RANGE = (0, 1 << 53), (0, (1 << 31) - 1)
+
+
+def _read_number(reader: PayloadReader, name: str, bounds: tuple[int, int]) -> int:
+    """For the numbers of a sender that SHOW PIPES and the reports compute with."""
+    if not bounds[0] <= (number := reader.i64()) <= bounds[1]:
+        raise MalformedInput(f"{reader.what}: {name} is {number}, but must be from {bounds[0]} to {bounds[1]}")
+    return number
 
 
 class PipeOptions(NamedTuple):
@@ -37,7 +47,9 @@ class PipeOptions(NamedTuple):
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "PipeOptions":
-        return cls(reader.text(), reader.text(), reader.text(), reader.text(), reader.i64(), reader.boolean())
+        name, database, centre, target = (reader.text() for _ in range(4))
+        interval_ms = _read_number(reader, "the interval", INTERVAL_RANGE_MS)
+        return cls(name, database, centre, target, interval_ms, reader.boolean())
 
 
 class Sweep(NamedTuple):
@@ -190,10 +202,10 @@ class IncomingPipe(NamedTuple):
             origins=reader.each(reader.blob, 4),
             holder=reader.blob(),
             checkpoint=reader.i64(),
-            interval_ms=reader.i64(),
-            reported_lag_ms=reader.i64(),
+            interval_ms=_read_number(reader, "the interval", INTERVAL_RANGE_MS),
+            reported_lag_ms=_read_number(reader, "the lag", _LAG_RANGE_MS),
             left_out=reader.text(),
-            loss_count=reader.i64(),
+            loss_count=_read_number(reader, "the number of losses", _LOSS_COUNT_RANGE),
             user=reader.text(),
             address=reader.text(),
             created_ms=reader.i64(),

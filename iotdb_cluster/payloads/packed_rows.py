@@ -8,6 +8,7 @@ from itertools import pairwise
 
 import numpy as np
 import pyarrow as pa
+from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
@@ -23,6 +24,7 @@ from iotdb_cluster.types.sizes import MIB
 CELLS_MAX = 1 << 20
 """The most rows times columns. A few bytes can stand for any number of them, so the reader checks this first."""
 UNPACKED_MAX_BYTES = 64 * MIB
+NAMES_MAX = 4_000_000
 
 _CODEC = "zstd"
 _NONE, _PLAIN, _SCALED = range(3)
@@ -31,17 +33,25 @@ _ARRAYS_OF_COLUMN = 3
 
 
 def compressed(data: bytes) -> bytes:
-    return i32(len(data)) + blob(pa.compress(data, _CODEC, asbytes=True) if data else b"")
+    """With a checksum, because a link need not have TLS, and that of TCP is weak."""
+    return i32(len(data)) + _checksum_of(data) + blob(pa.compress(data, _CODEC, asbytes=True) if data else b"")
 
 
 def read_compressed(reader: PayloadReader) -> bytes:
-    size, data = reader.i32(), reader.blob()
+    size, checksum, packed = reader.i32(), reader.take(4), reader.blob()
     if not 0 <= size <= UNPACKED_MAX_BYTES:
         raise MalformedInput(f"{reader.what}: {size} bytes when unpacked, but the limit is {UNPACKED_MAX_BYTES}")
     try:
-        return pa.decompress(data, size, _CODEC, asbytes=True) if size else b""
+        data: bytes = pa.decompress(packed, size, _CODEC, asbytes=True) if size else b""
     except (pa.ArrowInvalid, OSError) as error:
         raise MalformedInput(f"{reader.what} cannot be decompressed: {error}") from error
+    if checksum != _checksum_of(data):
+        raise MalformedInput(f"{reader.what}: the checksum is wrong, so the link has damaged some bytes")
+    return data
+
+
+def _checksum_of(data: bytes) -> bytes:
+    return crc32(data).to_bytes(4)
 
 
 def encode_names(names: Sequence[str]) -> bytes:
@@ -50,7 +60,10 @@ def encode_names(names: Sequence[str]) -> bytes:
 
 
 def read_names(reader: PayloadReader) -> tuple[str, ...]:
-    return tuple(reader.text().split("\n")[:-1])
+    lines = reader.text()
+    if (count := lines.count("\n")) > NAMES_MAX:
+        raise MalformedInput(f"{reader.what} has {count} names, but the limit is {NAMES_MAX}")
+    return tuple(lines.split("\n")[:-1])
 
 
 def pack_rows(rows: DeviceRows) -> bytes:
@@ -76,19 +89,18 @@ def pack_rows(rows: DeviceRows) -> bytes:
             kinds[column.valid] = own
         heads.append(text(name) + bytes((data_type, digits)))
         arrays += (kinds, plain, scaled)
-    texts = encode_names(rows.devices) + each(heads, bytes) + b"".join(strings)
-    return compressed(texts) + blob(pack(arrays))
+    # The arrays are compressed already, but their heads are not. These outweigh the values of a small request.
+    return compressed(encode_names(rows.devices) + each(heads, bytes) + blob(pack(arrays)) + b"".join(strings))
 
 
 def unpack_rows(data: bytes) -> DeviceRows:
     """Raises `MalformedInput`."""
-    return read_all(_read_rows, "packed rows", data)
+    return read_all(_read_rows, "packed rows", read_all(read_compressed, "packed rows", data))
 
 
 def _read_rows(reader: PayloadReader) -> DeviceRows:
-    texts = PayloadReader(read_compressed(reader), reader.what)
-    devices = read_names(texts)
-    heads = texts.each(lambda: (texts.text(), texts.ordinal(DataType, texts.u8()), texts.u8()), 6)
+    devices = read_names(reader)
+    heads = reader.each(lambda: (reader.text(), reader.ordinal(DataType, reader.u8()), reader.u8()), 6)
     if not (devices and heads) or any(one >= other for one, other in pairwise(devices)):
         raise MalformedInput("packed rows need a column, and devices in ascending order")
     if len(devices) * len(heads) > CELLS_MAX:
@@ -103,7 +115,7 @@ def _read_rows(reader: PayloadReader) -> DeviceRows:
         place = 2 + _ARRAYS_OF_COLUMN * number
         kinds = arrays.unpack(place, len(times))
         is_plain, is_scaled, values = kinds == _PLAIN, kinds == _SCALED, blank(len(times), data_type)
-        values[is_plain] = _plain_values(arrays.unpack(place + 1, int(is_plain.sum())), data_type, texts)
+        values[is_plain] = _plain_values(arrays.unpack(place + 1, int(is_plain.sum())), data_type, reader)
         if is_scaled.any():
             if data_type not in DECIMALS or digits > decimals.DIGITS_MAX:
                 raise MalformedInput(f"packed rows: {name} cannot have values with {digits} digits")
@@ -111,12 +123,11 @@ def _read_rows(reader: PayloadReader) -> DeviceRows:
             values[is_scaled] = decimals.unscale(scaled, digits, NATIVE[data_type])
         valid = is_plain | is_scaled
         columns[name, data_type] = Column(values, None if valid.all() else valid)
-    texts.expect_end()
     return DeviceRows(devices, np.cumsum(counts, dtype=ENDS), times, columns)
 
 
-def _plain_values(numbers: Integers, data_type: DataType, texts: PayloadReader) -> Values:
+def _plain_values(numbers: Integers, data_type: DataType, reader: PayloadReader) -> Values:
     if data_type is DataType.TEXT:
-        return object_array([texts.take(length) for length in numbers.tolist()])
+        return object_array([reader.take(length) for length in numbers.tolist()])
     dtype = NATIVE[data_type]
     return numbers.astype(f"i{dtype.itemsize}").view(dtype) if data_type in DECIMALS else numbers.astype(dtype)

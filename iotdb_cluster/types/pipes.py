@@ -23,6 +23,8 @@ TALLY_MAX_POINTS = 4_000_000
 """A node counts at most about so many points for one call. That takes less than a second."""
 SCOPES_MAX = 64
 
+INTERVAL_RANGE_MS = (100, 31 * 86_400_000)
+
 WHOLE_DEVICE = ""
 
 _NAME = re.compile(r"\w[\w.-]{0,63}")
