@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import DeviceRows, joined
 from iotdb_cluster.payloads.packed_rows import CELLS_MAX, pack_rows
-from iotdb_cluster.pipe.side import Side
+from iotdb_cluster.pipe.side import Route, Side
 from iotdb_cluster.types.pipes import Removal
 from iotdb_cluster.types.sizes import MIB
 
@@ -66,11 +66,17 @@ class Outbox:
         self._after_request()
 
     def _send_rows(self) -> None:
-        rows, pace = self._rows[0] if len(self._rows) == 1 else joined(self._rows), self._centre.pace
+        rows = self._rows[0] if len(self._rows) == 1 else joined(self._rows)
+        shares = self._centre.by_leader(rows) if self._centre.pace.is_worth_routing(self._points) else [(None, rows)]
         self._rows, self._points, self._size_bytes = [], 0, 0
+        for route, share in shares:
+            self._send_share(share, route)
+
+    def _send_share(self, rows: DeviceRows, route: Route | None) -> None:
+        pace = self._centre.pace
         for part, packed in self._requests_of(rows):
             begun_s = pace.timer.now_s()
-            expired = self._centre.write_rows(self._holder, packed)
+            expired = self._centre.write_rows(self._holder, packed, route)
             pace.after_write(part.points, begun_s)
             self._counts.points += part.points - expired
             self._counts.expired_points += expired

@@ -8,6 +8,8 @@ from typing import NamedTuple
 REQUEST_S = 2.0
 """A request should occupy the link for so long. Then little is lost when the link fails."""
 FIRST_POINTS, LEAST_POINTS, MOST_POINTS = 20_000, 200, 500_000
+FAST_POINTS = 100_000
+"""A link that carries requests of this size has about a Mbit/s or more."""
 REQUESTS_OF_PIECE = 4
 _BYTES_PER_KBIT = 125
 
@@ -31,6 +33,10 @@ class Pace:
     def piece_points(self) -> int:
         """A piece is compared and finished as a whole, so new changes wait for it."""
         return REQUESTS_OF_PIECE * self.request_points
+
+    def is_worth_routing(self, points: int) -> bool:
+        """Finding the leaders of the centre costs round trips, and bytes that a limit on the rate does not count."""
+        return min(points, self.request_points) >= FAST_POINTS and self._bytes_per_s == inf
 
     def after_call(self, size_bytes: int, begun_s: float) -> None:
         """Count the bytes of a call and its answer, and wait until the rate allows the next one."""

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.client.logins import Login
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import check
@@ -34,13 +34,18 @@ from iotdb_cluster.types.pipes import (
     Tally,
     TallyRequest,
 )
+from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.wire.codec import ApplicationError
 
 TIMEOUT_MS, LONGEST_TIMEOUT_MS = 30_000, 960_000
 _CALL_BYTES = 200
 """About what the frames, the names and the headers of TCP add to a call and its answer."""
 _CELL_BYTES = 9
+_CA_FLAG = "--ca-file"
 _DEVICES_OF_CALL = 20_000
+
+Route = Failover[Login]
+"""The connection to a leader, or to one of the given nodes if it cannot be reached."""
 
 TallyTable = dict[tuple[str, str], Tally]
 """By device and measurement."""
@@ -56,7 +61,9 @@ class Side(Session):
     def __init__(
         self, label: str, nodes: Sequence[Address], user: str, password: str, path: str, pace: Pace, **options: Any
     ) -> None:
-        super().__init__(nodes, user, password, timeout_ms=TIMEOUT_MS, time_zone="UTC", dialect="current", **options)
+        super().__init__(
+            nodes, user, password, timeout_ms=TIMEOUT_MS, time_zone="UTC", dialect="current", direct=True, **options
+        )
         self._account.configuration = {STRONG_READS: "true"}
         self.label = label
         self.pace = pace
@@ -64,14 +71,21 @@ class Side(Session):
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
         """Both are those of the last `Tallies`."""
+        self.ca_flag = _CA_FLAG
+        """Takes the place of the flag that a node recommends if it requires TLS."""
         self.only_reads = False
         self.login_count = 0
-        self._login: Login | None = None
+        self._last_logins: dict[Route, Login] = {}
         self._timeouts_ms: dict[str, int] = {}
 
     @property
     def is_connected(self) -> bool:
         return self._logins.failover_for().connection is not None
+
+    @property
+    def precision(self) -> Precision:
+        with self._labelled():
+            return super().precision
 
     def view(self, name: str, *, creates: bool = False) -> PipeView:
         return self._seen(self._ask("pipeView", self.database.path, name, creates))
@@ -134,9 +148,16 @@ class Side(Session):
     def write_schema(self, holder: bytes, schema: PipeSchema) -> None:
         self._ask("pipeSeries", self._sender(holder), codec.encode_schema(schema))
 
-    def write_rows(self, holder: bytes, packed: bytes) -> int:
+    def by_leader(self, rows: DeviceRows) -> Iterator[tuple[Route, DeviceRows]]:
+        """Divide rows among the leaders of their devices, so that no node has to forward them."""
+        (routes,) = self._logins.failovers_for([[self.database.path + device for device in rows.devices]])
+        for route in dict.fromkeys(routes):
+            yield route, rows.where(np.array([each is route for each in routes]).repeat(rows.counts))
+
+    def write_rows(self, holder: bytes, packed: bytes, route: Route | None = None) -> int:
         """Returns how many points were refused as expired."""
-        return read_all(PayloadReader.i64, "expired points", self._ask("pipeRows", self._sender(holder), packed))
+        body = self._ask("pipeRows", self._sender(holder), packed, route=route)
+        return read_all(PayloadReader.i64, "expired points", body)
 
     def remove(self, holder: bytes, removals: Sequence[Removal]) -> None:
         self._ask("pipeRemovals", self._sender(holder), codec.encode_removals(removals))
@@ -156,10 +177,12 @@ class Side(Session):
         self.database = view.database
         return view
 
-    def _ask(self, method: str, *arguments: str | bytes | bool) -> bytes:
+    def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> bytes:
+        failover = route or self._logins.failover_for()
+
         def attempt(login: Login, timeout_ms: int) -> bytes:
-            if login is not self._login:
-                self._login, self.login_count = login, self.login_count + 1
+            if login is not self._last_logins.get(failover):
+                self._last_logins[failover], self.login_count = login, self.login_count + 1
             begun_s = self.pace.timer.now_s()
             answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
             body = bytes(answer.body or b"")
@@ -173,7 +196,7 @@ class Side(Session):
         timeout_ms, begun_s = self._timeouts_ms.get(method, TIMEOUT_MS), self.pace.timer.now_s()
         try:
             with self._labelled():
-                body = self._logins.failover_for().run(attempt, repeatable=self.only_reads, timeout_ms=timeout_ms)
+                body = failover.run(attempt, repeatable=self.only_reads, timeout_ms=timeout_ms)
         except OutcomeUnknown:
             # A dead link should be noticed soon, but a large schema may need minutes on a slow one.
             if 1_000 * (self.pace.timer.now_s() - begun_s) > timeout_ms / 2:
@@ -190,7 +213,7 @@ class Side(Session):
             if isinstance(error, RemoteError) and error.type == ApplicationError.UNKNOWN_METHOD:
                 release = FIRST_RELEASES[Feature.PIPES.first_format]
                 raise Unsupported(f"{self.label}: pipes need release {release} or later: upgrade its nodes") from error
-            error.message = f"{self.label}: {error.message}"
+            error.message = f"{self.label}: {error.message.replace(_CA_FLAG, self.ca_flag)}"
             raise
 
 
