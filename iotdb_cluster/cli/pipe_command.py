@@ -4,7 +4,8 @@ import ipaddress
 import re
 import signal
 import sys
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Annotated, Any
 
 import structlog
@@ -14,7 +15,7 @@ from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, co
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes
 from iotdb_cluster.client.failover import Address, parse_addresses
-from iotdb_cluster.errors import CommandRefused, RequestError
+from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
 from iotdb_cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.pipe.pace import Pace, Timer
@@ -22,7 +23,9 @@ from iotdb_cluster.pipe.sender import PipeSender
 from iotdb_cluster.pipe.side import Side
 from iotdb_cluster.pipe.verification import Verification
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.times import duration_of
+from iotdb_cluster.tls import Certificates
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.paths import check_database, stored_path
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, PipeRefused, check_pipe_name
@@ -80,53 +83,67 @@ def pipe(
     \b
     iotdb-cluster pipe ulm --database root.plant --to centre.example:6667 --as root.ulm
     """
-    check_pipe_name(name)
-    if verify and (once or adopt):
-        raise CommandRefused("--verify changes nothing, so it takes neither --once nor --adopt")
-    source_path, target_path = stored_path(database), stored_path(target or database)
-    for path in (source_path, target_path):
-        check_database(path)
-    nodes, timer = _centre_nodes(to), Timer()
-    files = {"ca_file": to_ca_file, "cert_file": to_cert_file, "key_file": to_key_file}
-    # The flags and variables for TLS without "to" are those of the edge.
-    has_tls = to_tls or any(files.values())
-    options = PipeOptions(name, source_path, ",".join(map(address_text, nodes)), target_path, _interval(every), deletes)
-    set_up_logging(Settings(log_file=""))
-    if not has_tls and not all(_is_loopback(host) for host, _ in nodes):
-        log.warning("pipe_without_tls", remedy="anybody on the link can read the password and the points: --to-ca-file")
-    with (
-        closing(Side("at the edge", client_nodes(node), user, password, source_path, Pace(timer))) as edge,
-        closing(
-            Side("at the centre", nodes, to_user, to_password, target_path, Pace(timer, max_kbit), tls=has_tls, **files)
-        ) as centre,
-    ):
-        try:
-            if verify:
-                _verify(edge, centre, options)
-            else:
-                _send(centre, PipeSender(edge, centre, options, once=once, may_adopt=adopt))
-        except RequestError as error:
-            complain(error.message)
-            sys.exit(REFUSED_STATUS if verify or isinstance(error, PipeRefused) else 1)
+    with ExitStack() as stack:
+        with _exit_if_refused():
+            check_pipe_name(name)
+            if verify and (once or adopt):
+                raise CommandRefused("--verify changes nothing, so it takes neither --once nor --adopt")
+            source_path, target_path = stored_path(database), stored_path(target or database)
+            for path in (source_path, target_path):
+                check_database(path)
+            nodes, timer = _centre_nodes(to), Timer()
+            addresses = ",".join(map(address_text, nodes))
+            options = PipeOptions(name, source_path, addresses, target_path, _interval(every), deletes)
+            # The flags and variables for TLS without "to" are those of the edge.
+            files = {"ca_file": to_ca_file, "cert_file": to_cert_file, "key_file": to_key_file}
+            has_tls, pace = to_tls or any(files.values()), Pace(timer, max_kbit)
+            if has_tls:
+                Certificates(*files.values()).contexts()  # A file that cannot be loaded is no reason to wait.
+            edge = Side("at the edge", client_nodes(node), user, password, source_path, Pace(timer))
+            centre = Side("at the centre", nodes, to_user, to_password, target_path, pace, tls=has_tls, **files)
+            centre.ca_flag = "--to-ca-file"
+        stack.callback(edge.close)
+        stack.callback(centre.close)
+        set_up_logging(Settings(log_file=""))
+        if not has_tls and not all(_is_loopback(host) for host, _ in nodes):
+            remedy = "anybody on the link can read the password and the points: --to-ca-file"
+            log.warning("pipe_without_tls", remedy=remedy)
+        if verify:
+            _verify(edge, centre, options)
+        else:
+            _send(centre, PipeSender(edge, centre, options, once=once, may_adopt=adopt))
+
+
+@contextmanager
+def _exit_if_refused() -> Iterator[None]:
+    """The usual status 1 would say that the sides differ, or that another start may help."""
+    try:
+        yield
+    except ClusterError as error:
+        complain(error.message if isinstance(error, RequestError) else str(error))
+        sys.exit(REFUSED_STATUS)
 
 
 def _send(centre: Side, sender: PipeSender) -> None:
     def stop(*_: object) -> None:
-        # A second signal ends the process at once.
-        for number in (signal.SIGINT, signal.SIGTERM):
-            signal.signal(number, signal.SIG_DFL)
+        _on_signals(signal.SIG_DFL)  # A second one ends the process at once.
         raise _Stopped
 
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, stop)
     try:
-        sender.run()
+        try:
+            _on_signals(stop)
+            sender.run()
+        finally:
+            _on_signals(signal.SIG_DFL)
     except _Stopped:
         sender.end("it was told to stop")
         sys.exit(1 if sender.once else 0)
     except RequestError as error:
-        sender.end(error.message)
-        raise
+        stays = sender.end(error.message)
+        complain(error.message)
+        if stays:
+            complain(f"the edge keeps unsent points for this pipe, until you run DROP PIPE {quoted(sender.pipe.name)}")
+        sys.exit(REFUSED_STATUS if isinstance(error, PipeRefused) else 1)
     sender.end(None)
     counts, kilobytes = sender.counts, centre.pace.link_bytes / 1_000
     deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""
@@ -140,8 +157,13 @@ def _send(centre: Side, sender: PipeSender) -> None:
         raise CommandRefused(f"the sides may differ in {losses}: SHOW PIPE LOSSES at the edge lists them")
 
 
+def _on_signals(handler: Callable[..., None] | signal.Handlers) -> None:
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, handler)
+
+
 def _verify(edge: Side, centre: Side, options: PipeOptions) -> None:
-    with ProgressBar() as bar:
+    with _exit_if_refused(), ProgressBar() as bar:
         bar.begin("comparing", None)
         verdict = Verification(
             edge,

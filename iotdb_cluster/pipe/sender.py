@@ -119,22 +119,27 @@ class PipeSender:
             self._timer.sleep(pause_s)
             pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
 
-    def end(self, reason: str | None) -> None:
-        """Release the lease, and tell both sides why the sender ends. None means that its work is done."""
+    def end(self, reason: str | None) -> bool:
+        """Release the lease, and tell both sides why the sender ends. None means that its work is done.
+
+        True if the edge has taken the lease back, and so still has the pipe.
+        """
         if self._view is None:
-            return
-        jobs = self._reachable_jobs()
+            return False
+        jobs, is_released = self._reachable_jobs(), False
         if reason is not None:
             # A signal may have interrupted a call, whose answer would come next.
             self._edge.drop()
             self._centre.drop()
         with suppress(RequestError):  # The lease ends by itself, and unrecorded pieces are compared again.
             self._release()
+            is_released = True
         for job in jobs if self._has_lease else ():
             if reason is None:
                 job.report_finish()
             else:
                 job.report_stop(reason)
+        return is_released
 
     def _release(self) -> None:
         try:
@@ -158,8 +163,8 @@ class PipeSender:
     def _connect(self) -> None:
         self._is_linked = False
         self._open()
-        centre = self._centre.view(self._options.name, creates=True)
         check_precisions(self._edge, self._centre)
+        centre = self._centre.view(self._options.name, creates=True)
         linking = linking_of(self.pipe, self._edge.database, centre, may_adopt=self._may_adopt)
         if linking is not Linking.DOUBTS:
             log.info("pipe_compares_all", name=self._options.name, adopts=linking is Linking.ADOPTS)

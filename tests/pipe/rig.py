@@ -8,6 +8,8 @@ from contextlib import contextmanager
 from datetime import datetime
 
 from iotdb_cluster.client.session import Session
+from tests.certificates import as_settings
+from tests.nodes.rig import one_node
 from tests.process.conftest import COMMAND, wait_for
 
 SOURCE, TARGET = "root.plant", "root.ulm"
@@ -20,6 +22,7 @@ class Site(Session):
 
     def __init__(self, nodes, database, **options):
         super().__init__(nodes, timeout_ms=60_000, time_zone="UTC", dialect="current", **options)
+        self.addresses = nodes
         self.nodes = ",".join(f"{host}:{port}" for host, port in nodes)
         self.database = database
 
@@ -50,6 +53,22 @@ class Site(Session):
             return any(each and datetime.fromisoformat(each).timestamp() > now_s for each in times)
 
         wait_for(is_delivered, "the pipe has caught up")
+
+
+@contextmanager
+def site(directory, database, files=None, **settings):
+    """A cluster of one node in this process. With the `files` of a certificate, it requires TLS."""
+    settings |= as_settings(files) | {"peer_tls": "off"} if files else {}
+    options = {"ca_file": files["ca_file"]} if files else {}
+    with (
+        one_node(directory, enable_auto_create_schema=True, **settings) as node,
+        Site([node.client_address], database, **options) as session,
+    ):
+        yield session
+
+
+def pipe_line(edge, centre, flags=""):
+    return f"iotdb-cluster pipe ulm --node {edge} --database {SOURCE} --to {centre} --as {TARGET} {flags}"
 
 
 class Command:

@@ -652,7 +652,7 @@ def test_new_points_pass_a_long_history_on_a_limited_link():
         yield 15
         arrived = sites.centre.content()
         assert ("d0.s", now) in arrived
-        assert len(arrived) < 10_000
+        assert len(arrived) < len(sites.edge.content()) - 1_000
 
     link_bytes = sites.play(story(), max_kbit=2)._centre.pace.link_bytes
     assert link_bytes <= 250 * (sites.timer.now_s() - begun_s) + 1_000
