@@ -1,6 +1,7 @@
 """Writes names and paths as SQL, with back quotes where they are needed."""
 
 import re
+from collections.abc import Sequence
 
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.patterns import WILDCARDS
@@ -42,6 +43,11 @@ def path_text(path: str) -> str:
 def current_path_text(path: str) -> str:
     """As `path_text`, but for the current dialect. Its names may begin with digits, but numbers need backticks."""
     return path if _WORDS.fullmatch(path) else _with_quotes(path, _CURRENT_PLAIN)
+
+
+def are_words(paths: Sequence[str]) -> bool:
+    """True if all nodes of these paths are words. Then no dialect writes one of them with quotes."""
+    return _WORDS.fullmatch(".".join(paths)) is not None
 
 
 def name_text(node: str) -> str:

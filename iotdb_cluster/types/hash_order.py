@@ -5,12 +5,15 @@ Columns under a wildcard come in this order, so that SLIMIT takes the same ones.
 
 from collections.abc import Collection, Sequence
 from functools import lru_cache
+from typing import Any, TypeVar
 
 from iotdb_cluster.types.paths import split_series
 
 _LEAST_SIZE = 16
 _NAMES_KEPT = 1 << 16
 _UINT32 = 0xFFFF_FFFF
+
+Hashes = TypeVar("Hashes", bound=Any)
 
 
 @lru_cache(_NAMES_KEPT)
@@ -21,8 +24,17 @@ def _hash(name: str) -> int:
     return value
 
 
-def _bucket(value: int, size: int) -> int:
-    return (value ^ (value >> 16)) & (size - 1)
+def bucket_of_hash(value: Hashes, size: int) -> Hashes:
+    """The bucket of a hash in a table, or that of each hash of an array."""
+    bucket: Hashes = (value ^ (value >> 16)) & (size - 1)
+    return bucket
+
+
+def table_size(count: int, size: int = _LEAST_SIZE) -> int:
+    """The buckets of a table that began with `size`, once it has grown for so many names."""
+    while 4 * count > 3 * size:
+        size *= 2
+    return size
 
 
 def in_hash_order(names: Collection[str], size: int = _LEAST_SIZE) -> list[str]:
@@ -30,9 +42,8 @@ def in_hash_order(names: Collection[str], size: int = _LEAST_SIZE) -> list[str]:
 
     Names in the same bucket are sorted.
     """
-    while 4 * len(names) > 3 * size:
-        size *= 2
-    return sorted(sorted(names), key=lambda name: _bucket(_hash(name), size))
+    size = table_size(len(names), size)
+    return sorted(sorted(names), key=lambda name: bucket_of_hash(_hash(name), size))
 
 
 def lists_in_hash_order(lists: Collection[tuple[str | None, ...]]) -> list[tuple[str | None, ...]]:
@@ -42,11 +53,9 @@ def lists_in_hash_order(lists: Collection[tuple[str | None, ...]]) -> list[tuple
         value = 1
         for name in names:
             value = (31 * value + (0 if name is None else _hash(name))) & _UINT32
-        return _bucket(value, size)
+        return bucket_of_hash(value, size)
 
-    size = _LEAST_SIZE
-    while 4 * len(lists) > 3 * size:
-        size *= 2
+    size = table_size(len(lists))
     return sorted(lists, key=bucket)
 
 

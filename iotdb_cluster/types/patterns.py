@@ -110,6 +110,14 @@ class Places(NamedTuple):
         counts.update([at for at in self.counts if at and nodes[at - 1] == ANY_NODES])
         return Places(nodes, self.needed, frozenset(counts))
 
+    def after_each(self, parent: str, children: Sequence[str]) -> "list[Places]":
+        """The places at the paths of some children. They are all equal, unless the pattern tells their names apart."""
+        begin = len(parent) + 1
+        wanted = {self.nodes[at] for at in self.counts if at < len(self.nodes)} - WILDCARDS
+        if any(is_wildcard(name) or f"{parent}.{name}" in children for name in wanted):
+            return [self.after(child[begin:]) for child in children]
+        return [self.after(child[begin:]) for child in children[:1]] * len(children)
+
     @property
     def is_match(self) -> bool:
         return max(self.counts, default=0) >= self.needed

@@ -4,6 +4,7 @@ from collections import Counter
 from contextlib import nullcontext
 from dataclasses import replace
 from itertools import islice
+from unittest.mock import patch
 
 import pytest
 from hypothesis import example, given
@@ -11,9 +12,11 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, decode_rows, encode_listing, encode_rows
 from iotdb_cluster.sql.rules import CURRENT
-from iotdb_cluster.timeseries.schema.listing import Kind, Listing, listed
+from iotdb_cluster.timeseries.schema import listing as listings
+from iotdb_cluster.timeseries.schema.child_order import children_in_hash_order
+from iotdb_cluster.timeseries.schema.listing import Kind, Listing, listed, total
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
-from iotdb_cluster.types.hash_order import tree_order
+from iotdb_cluster.types.hash_order import in_hash_order, tree_order
 from iotdb_cluster.types.paths import nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import DataType, Measurement
@@ -44,6 +47,11 @@ def tree_after(steps):
 
 def rows(tree, listing):
     return listed(tree, nullcontext(), DATABASE, listing)
+
+
+def joined_paths(tree, listing):
+    found = rows(tree, replace(listing, in_runs=True, joins_devices=True))
+    return [f"{device}.{each.name}" for row in found for device in (row.path, *row.more_devices) for each in row.run]
 
 
 def totals(found, level):
@@ -79,8 +87,52 @@ def test_a_listing_has_what_the_pattern_matches(steps, pattern, below, level):
         assert [row.schema for row in rows(tree, listing)] == [
             row.schema for run in runs for row in run.single_series()
         ]
+        assert [row.path for row in rows(tree, listing)] == joined_paths(tree, listing)
     tree.remove_database(DATABASE)
     assert {} == tree.branches
+
+
+FLEET_STEPS = st.lists(
+    st.tuples(st.sampled_from(["", ".h1", ".h2", ".d1"]), st.integers(0, 9), st.integers(1, 6), st.sampled_from("stu")),
+    max_size=8,
+)
+
+
+@given(FLEET_STEPS, st.sampled_from(["root.**", "root.**.s", "root.*.*.t", "root.**.d1.*", "root.a.*.d*.s"]))
+def test_similar_devices_are_listed_together_in_the_same_order(steps, pattern):
+    """Each step gives some neighbouring devices more series. Small limits bring the cases of large trees."""
+    tree, series = tree_after(
+        (True, f"{DATABASE}{hall}.d{number}.{name}")
+        for hall, first, count, least in steps
+        for number in range(first, first + count)
+        for name in (least, "u")
+    )
+    with patch.multiple(listings, HASH_ORDER_MAX=4, _CHILDREN_AT_ONCE=5, _JOINED_SERIES=5):
+        for order in ({}, {"in_creation_order": False}, {"by_path": True}):
+            listing = Listing(pattern, False, Kind.SERIES, **order)
+            in_runs = replace(listing, in_runs=True)
+            with patch.object(
+                listings._Walk, "_similar", lambda walk, node, children: [([each], None) for each in children]
+            ):
+                one_by_one = list(rows(tree, in_runs))
+            assert one_by_one == list(rows(tree, in_runs))
+            assert [row.path for run in one_by_one for row in run.single_series()] == joined_paths(tree, listing)
+            assert sum(map(CURRENT.matcher(pattern), series)) == total(rows(tree, replace(listing, summed_level=0)))
+
+
+@pytest.mark.parametrize("in_creation_order", [False, True])
+def test_one_row_stands_for_the_similar_devices_of_a_hall(in_creation_order):
+    paths = [f"{DATABASE}.h{hall}.d{number}.{name}" for hall in range(3) for number in range(50) for name in "st"]
+    tree, _ = tree_after((True, path) for path in paths)
+    listing = Listing("root.**.s", False, Kind.SERIES, in_creation_order, in_runs=True, joins_devices=True)
+    assert [50, 50, 50] == [row.matches for row in rows(tree, listing)]
+
+
+@given(st.sets(st.text(min_size=1, max_size=20), max_size=8), st.sampled_from(["d", "\U0001f321\udc80", "long" * 63]))
+def test_many_children_have_the_same_order_as_few(names, prefix):
+    names |= {f"{prefix}{number}" for number in range(40)}
+    found = children_in_hash_order(DATABASE, [f"{DATABASE}.{name}" for name in names])
+    assert [f"{DATABASE}.{name}" for name in in_hash_order(names)] == found
 
 
 @pytest.mark.parametrize("kind", Kind)

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cache
+from itertools import chain
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -22,6 +23,7 @@ from iotdb_cluster.query.rows import Rows
 from iotdb_cluster.query.scan.series_runs import SeriesRun
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import KnownSeries, OutputColumn
+from iotdb_cluster.sql.names import are_words
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
 from iotdb_cluster.types.identity import GroupId
@@ -70,22 +72,23 @@ class LastSeries:
         def name_of(measurement: str) -> bytes:
             return _encoded(rules.path_text(series_path(ROOT, measurement)).removeprefix(ROOT))
 
-        for run in runs:
-            if id(run.measurements) in starts:
-                continue
-            starts[id(run.measurements)] = len(cells.names)
+        kinds = [id(run.measurements) for run in runs]
+        for kind, run in dict(zip(kinds, runs, strict=True)).items():
+            starts[kind] = len(cells.names)
             for each in run.measurements:
                 cells.key_numbers.append(keys.setdefault((each.name, each.data_type), len(keys)))
                 cells.names.append(name_of(each.name))
                 cells.type_names.append((logical_type_in(each.props) or each.data_type).name.encode())
-        devices: dict[str, int] = {}
-        counts = np.array([len(run.measurements) for run in runs], np.int64)
-        device_of = np.array([devices.setdefault(run.device, len(devices)) for run in runs], np.int64).repeat(counts)
-        cell_of = ranges(np.array([starts[id(run.measurements)] for run in runs], np.int64), counts)
-        device_names = object_array([_encoded(rules.path_text(device)) for device in devices])
+        # The following arrays have an item for each device of each run, and are then repeated for its series.
+        sizes = np.array([len(run.devices) for run in runs], np.int64)
+        counts = np.array([len(run.measurements) for run in runs], np.int64).repeat(sizes)
+        devices, numbers = _numbered(list(chain.from_iterable([run.devices for run in runs])))
+        device_of = numbers.repeat(counts)
+        cell_of = ranges(np.array([starts[kind] for kind in kinds], np.int64).repeat(sizes), counts)
+        device_names = object_array(_device_names(devices, rules))
         return cls(
-            SeriesTable(list(devices), list(keys), device_of, np.array(cells.key_numbers, np.int64)[cell_of]),
-            group_of=np.array([run.group for run in runs], np.int64).repeat(counts),
+            SeriesTable(devices, list(keys), device_of, np.array(cells.key_numbers, np.int64)[cell_of]),
+            group_of=np.array([run.group for run in runs], np.int64).repeat(sizes).repeat(counts),
             names=device_names[device_of] + object_array(cells.names)[cell_of],
             type_names=object_array(cells.type_names)[cell_of],
         )
@@ -100,6 +103,21 @@ class LastSeries:
                 series.append(KnownSeries(TimeseriesSchema(series_path(table.devices[device], name), data_type), group))
             self._plans[group] = AggregatePlan.of_each(series, Function.LAST_VALUE)
         return self._plans[group]
+
+
+def _numbered(devices: Sequence[str]) -> tuple[list[str], Positions]:
+    """The distinct devices, and the position of each given one among them."""
+    distinct = list(dict.fromkeys(devices))
+    if len(distinct) == len(devices):
+        return distinct, np.arange(len(devices))
+    positions = {device: at for at, device in enumerate(distinct)}
+    return distinct, np.array([positions[device] for device in devices], np.int64)
+
+
+def _device_names(devices: Sequence[str], rules: Rules) -> list[bytes]:
+    if are_words(devices):
+        return _encoded(" ".join(devices)).split(b" ")
+    return [_encoded(rules.path_text(device)) for device in devices]
 
 
 async def rows_of_few(sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules) -> Rows:
@@ -120,7 +138,7 @@ async def rows_of_few(sources: Sources, plan: AggregatePlan, condition: Predicat
 async def rows_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Rows:
     """A row for each series that has a point. The condition may only concern the time."""
     points = LastPoints(series.table)
-    groups = [GroupId(group) for group in np.unique(series.group_of).tolist()]
+    groups = sorted(set(series.group_of.tolist()))  # The first `np.unique` of a process would import `numpy.ma`.
     await gather([_find_in_group(sources, series, group, condition, points) for group in groups])
     texts = _texts_of(points)
     blobs = np.flatnonzero(points.is_found & (series.type_names == _BLOB))

@@ -108,7 +108,7 @@ class QueryPlanner:
             if first is None:
                 sample[pattern] = ()
             else:
-                sample[pattern] = first._replace(measurements=first.measurements[:1]).series
+                sample[pattern] = SeriesRun(first.devices[:1], first.measurements[:1], first.group).series
                 sources.append(chain([first], runs))
         bound = binder.bind(sample)
 

@@ -26,6 +26,9 @@ from iotdb_cluster.types.paths import nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
+_ROWS_PER_CHECK = 32
+"""To read the clock takes about as long as to list a device."""
+
 T = TypeVar("T")
 
 
@@ -115,8 +118,9 @@ async def held_rows(
         return states
 
     def rows(states: GroupSlots, limit: int | None) -> Iterator[Listed]:
-        for row in islice(member.store.listed(database, listing), limit):
-            context.check()
+        for number, row in enumerate(islice(member.store.listed(database, listing), limit)):
+            if not number % _ROWS_PER_CHECK:
+                context.check()
             if member.slots.states is not states:
                 states = checked()
             yield row

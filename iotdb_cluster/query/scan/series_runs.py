@@ -1,12 +1,12 @@
-"""The matches of patterns as runs: consecutive series of one device. Very many series then need few objects."""
+"""The matches of patterns as runs: the same series of consecutive devices. Very many series then need few objects."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import groupby
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import groupby, islice
 from typing import NamedTuple
 
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.query.scan.slot_checks import owner_of
+from iotdb_cluster.query.scan.slot_checks import owners_of
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
@@ -21,24 +21,30 @@ FEW_SERIES = 5_000
 BATCH_SERIES = 20_000
 """About so many series are read together."""
 _CACHED_PATTERNS = 4_000
+_ROWS_AT_ONCE = 256
 
 
 class SeriesRun(NamedTuple):
-    device: str
+    """The same series of some devices of one data group, device by device."""
+
+    devices: Sequence[str]
     measurements: tuple[Measurement, ...]
     """Similar devices mostly share this object."""
     group: GroupId
 
     @property
     def paths(self) -> Iterator[str]:
-        return (series_path(self.device, each.name) for each in self.measurements)
+        return (series_path(device, each.name) for device in self.devices for each in self.measurements)
 
     @property
     def series(self) -> list[KnownSeries]:
-        return [KnownSeries(schema_of(self.device, each), self.group) for each in self.measurements]
+        return [KnownSeries(schema_of(at, each), self.group) for at in self.devices for each in self.measurements]
+
+    def of_each_device(self) -> "Iterator[SeriesRun]":
+        return (SeriesRun((device,), self.measurements, self.group) for device in self.devices)
 
     def where(self, keep: Iterable[bool]) -> "SeriesRun":
-        """The run with only some of its series."""
+        """The run with only some of its measurements."""
         kept = tuple([each for each, is_kept in zip(self.measurements, keep, strict=True) if is_kept])
         return self if len(kept) == len(self.measurements) else self._replace(measurements=kept)
 
@@ -85,7 +91,9 @@ class RunFinder:
     async def runs(self, pattern: str, may_read: Callable[[str], bool] | None) -> Iterator[SeriesRun]:
         """The readable matches of a pattern. The schema is searched while they are taken."""
         rules = self._rules
-        listing = Listing(pattern, rules.matches_below, Kind.SERIES, rules.in_creation_order, in_runs=True)
+        listing = Listing(
+            pattern, rules.matches_below, Kind.SERIES, rules.in_creation_order, in_runs=True, joins_devices=True
+        )
         rows = await self._catalog.listings.listed(listing, iter)
         return _readable_runs(rows, self._node.cluster.ready_state(), may_read)
 
@@ -103,18 +111,21 @@ def _count_beyond_few(rows: Iterable[Listed]) -> int:
 def _readable_runs(
     rows: Iterable[Listed], state: MetaState, may_read: Callable[[str], bool] | None
 ) -> Iterator[SeriesRun]:
-    for row in rows:
-        run = SeriesRun(row.path, row.run, owner_of(state, row.path) or META_GROUP)
-        if may_read is not None:
-            run = run.where(map(may_read, run.paths))
-        if run.measurements:
-            yield run
+    left = iter(rows)
+    while some := list(islice(left, _ROWS_AT_ONCE)):
+        for row, group in zip(some, owners_of(state, [row.path for row in some]), strict=True):
+            run = SeriesRun((row.path, *row.more_devices), row.run, group or META_GROUP)
+            if may_read is None or all(map(may_read, run.paths)):
+                yield run
+            else:
+                readable = (own.where(map(may_read, own.paths)) for own in run.of_each_device())
+                yield from (own for own in readable if own.measurements)
 
 
 def runs_of(series: Iterable[KnownSeries]) -> list[SeriesRun]:
     by_device = groupby(series, key=lambda each: (split_series(each.path)[0], each.group))
     return [
-        SeriesRun(device, tuple([measurement_of(each.schema) for each in own]), group)
+        SeriesRun((device,), tuple([measurement_of(each.schema) for each in own]), group)
         for (device, group), own in by_device
     ]
 
@@ -123,12 +134,21 @@ def without_repeats(runs: Iterable[SeriesRun]) -> Iterator[SeriesRun]:
     """Leave out the series that an earlier run had."""
     earlier: dict[str, list[tuple[Measurement, ...]]] = {}
     for run in runs:
-        of_device = earlier.setdefault(run.device, [])
-        names = {each.name for measurements in of_device for each in measurements}
-        new = run.where(each.name not in names for each in run.measurements) if names else run
-        if new.measurements:
-            of_device.append(new.measurements)
-            yield new
+        distinct = {id(own): own for device in run.devices for own in earlier.get(device, ())}
+        seen = {each.name for measurements in distinct.values() for each in measurements}
+        is_new = seen.isdisjoint([each.name for each in run.measurements])
+        for new in [run] if is_new else [_without(own, earlier) for own in run.of_each_device()]:
+            if new.measurements:
+                for device in new.devices:
+                    earlier.setdefault(device, []).append(new.measurements)
+                yield new
+
+
+def _without(run: SeriesRun, earlier: Mapping[str, Sequence[tuple[Measurement, ...]]]) -> SeriesRun:
+    """The run of one device, without the measurements that it had earlier."""
+    (device,) = run.devices
+    names = {each.name for measurements in earlier.get(device, ()) for each in measurements}
+    return run.where(each.name not in names for each in run.measurements)
 
 
 def in_batches(runs: Iterable[SeriesRun]) -> Iterator[list[SeriesRun]]:
@@ -136,7 +156,7 @@ def in_batches(runs: Iterable[SeriesRun]) -> Iterator[list[SeriesRun]]:
     count = 0
     for run in runs:
         batch.append(run)
-        count += len(run.measurements)
+        count += len(run.devices) * len(run.measurements)
         if count >= BATCH_SERIES:
             yield batch
             batch, count = [], 0

@@ -3,7 +3,9 @@
 While a slot moves, a member may lack some of its series. Then a read must fail instead of returning too little.
 """
 
+from bisect import bisect_left
 from collections.abc import Collection, Container, Iterable, Sequence
+from functools import partial
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.member import DataGroupMember
@@ -12,10 +14,10 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.unknown_databases import unknown_database_text
 from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.query.node_parts import NodeParts
-from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.buckets import BUCKETS, buckets_of
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.old_wording import MOVE, SLOT
-from iotdb_cluster.types.paths import nodes_of, split_series
+from iotdb_cluster.types.paths import is_prefix, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
 
@@ -87,6 +89,28 @@ def owner_of(state: MetaState, device: str) -> GroupId | None:
     """The data group to which the partition table assigns a device. None if it has no database."""
     database = state.database_of(device)
     return None if database is None or state.table is None else state.table.region_of(database, device).group
+
+
+def owners_of(state: MetaState, devices: Sequence[str]) -> list[GroupId | None]:
+    """`owner_of` each device, without a Python loop over them. Those of one database must follow each other."""
+    table, low = state.table, 0
+    found: list[GroupId | None] = []
+    while low < len(devices):
+        database = state.database_of(devices[low])
+        if database is None or table is None:
+            found.append(None)
+        else:
+            high = bisect_left(devices, True, low, key=partial(_is_outside, database))
+            groups = [GroupId(table.header_of(slot)) for slot in table.slot_map.slots_of(database)]
+            found += (
+                groups * (high - low) if len(groups) == 1 else map(groups.__getitem__, buckets_of(devices[low:high]))
+            )
+        low = len(found)
+    return found
+
+
+def _is_outside(database: str, path: str) -> bool:
+    return not is_prefix(database, path)
 
 
 def slots_here(node: NodeParts, member: DataGroupMember, series: str) -> Sequence[Slot]:

@@ -6,10 +6,11 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import cached_property, lru_cache, reduce
 from heapq import heappop, heappush
-from itertools import chain, pairwise
+from itertools import chain, groupby, islice, pairwise
 from math import inf
 from typing import NamedTuple
 
+from iotdb_cluster.timeseries.schema.child_order import children_in_hash_order
 from iotdb_cluster.timeseries.schema.tree import (
     NO_BRANCH,
     NO_MEASUREMENTS,
@@ -28,6 +29,9 @@ HASH_ORDER_MAX = 1_000
 """A node with more children lists them in the order of creation, so that the first ones are found without a sort."""
 
 _CACHED_TEMPLATES = 4_096
+_CHILDREN_AT_ONCE = 1_024
+_JOINED_SERIES = 4_096
+"""A row of several devices has at most so many series, so that readers can keep their batches small."""
 
 
 class Kind(IntEnum):
@@ -56,6 +60,9 @@ class Listing:
     """Instead of both orders: by the nodes of the device, then by creation. Such lists of groups can be merged."""
     in_runs: bool = False
     """One row stands for consecutive series of one device, so that the work depends on devices and not on series."""
+    joins_devices: bool = False
+    """With `in_runs`, one row may stand for consecutive devices with the same run. Other nodes are never asked for
+    this, and it has no effect with `by_path`."""
 
 
 class Listed(NamedTuple):
@@ -68,6 +75,8 @@ class Listed(NamedTuple):
     schema: TimeseriesSchema | None = None
     run: tuple[Measurement, ...] = ()
     """For `in_runs`: these series of the device at `path`. Similar devices mostly share this object."""
+    more_devices: Sequence[str] = ()
+    """For `joins_devices`: the devices that follow with the same run."""
 
     def single_series(self) -> Iterator["Listed"]:
         """A row for each series of a run."""
@@ -79,6 +88,10 @@ class Listed(NamedTuple):
         """The row of one series as a run."""
         assert self.schema is not None, "only series form runs"
         return Listed(self.created, split_series(self.path)[0], Kind.SERIES, 1, None, (measurement_of(self.schema),))
+
+
+_Source = tuple[int, Iterator[Listed]]
+"""Sorted rows, after a lower bound for their creation."""
 
 
 def listed(tree: SchemaTree, lock: AbstractContextManager[object], database: str, listing: Listing) -> Iterator[Listed]:
@@ -144,6 +157,21 @@ class _Node(NamedTuple):
     branch: Branch
 
 
+class _Leaves(NamedTuple):
+    """Devices without children that have the same template and matches."""
+
+    matches: _Matches
+    created: Sequence[Sequence[int]]
+    """The positions of the series of each device in the order of creation."""
+
+    @property
+    def were_created_in_turn(self) -> bool:
+        """True if they were created one whole device after the other, with no other series in between."""
+        width, first = len(self.created[0]), self.created[0][0]
+        ends = range(first + width - 1, first + width * len(self.created), width)
+        return all(own[-1] == end and own[0] == end - width + 1 for own, end in zip(self.created, ends, strict=True))
+
+
 class _Walk:
     def __init__(self, tree: SchemaTree, lock: AbstractContextManager[object], listing: Listing) -> None:
         self._tree = tree
@@ -179,15 +207,72 @@ class _Walk:
         node = _Node(path, level, places, template, created, branch)
         if listing.by_path:
             yield from chain(own, self._in_creation_order(node, matches))
-            for child in sorted(children):
-                yield from self._below(node, child)
+            yield from self._one_after_the_other(node, sorted(children))
         elif listing.in_creation_order or len(created) + len(branch.children) > HASH_ORDER_MAX:
             rows = chain(own, self._in_creation_order(node, matches))
-            later = ((branch.children.get(child, 0), self._below(node, child)) for child in children)
-            yield from _merged(rows, later) if children else rows
+            yield from _merged(rows, self._sources(node, children, are_merged=True)) if children else rows
         else:
             yield from own
             yield from self._in_hash_order(node, matches, children)
+
+    def _one_after_the_other(self, node: _Node, children: Iterable[str]) -> Iterator[Listed]:
+        return chain.from_iterable(rows for _, rows in self._sources(node, children, are_merged=False))
+
+    def _sources(self, node: _Node, children: Iterable[str], *, are_merged: bool) -> Iterator[_Source]:
+        """The rows of some children, in their order. `are_merged`: the caller sorts them by creation.
+
+        Most children are devices without children of their own. If each needs only a run or a sum, then consecutive
+        ones with the same template share a source. That saves nearly all the work of the walk.
+        """
+        listing, numbers = self._listing, node.branch.children
+        is_summed = listing.summed_level is not None and node.level >= listing.summed_level
+        in_runs = listing.in_runs and listing.summed_level is None
+        if listing.kind is not Kind.SERIES or not (is_summed or in_runs):
+            yield from ((numbers.get(child, 0), self._below(node, child)) for child in children)
+            return
+        for paths, leaves in self._similar(node, children):
+            first = numbers.get(paths[0], 0)
+            if leaves is None:
+                yield from ((numbers.get(child, 0), self._below(node, child)) for child in paths)
+            elif not leaves.matches.names:
+                continue
+            elif is_summed:
+                yield first, iter([Listed(first, node.path, Kind.SERIES, len(paths) * len(leaves.matches.names))])
+            else:
+                rows = self._runs_of(paths, leaves, are_merged=are_merged)
+                yield first, iter(sorted(rows) if are_merged else rows)
+
+    def _similar(self, node: _Node, children: Iterable[str]) -> Iterator[tuple[list[str], _Leaves | None]]:
+        """Divide children into consecutive leaves with the same matches, and others, which come with None."""
+        left, devices, branches = iter(children), self._tree.devices, self._tree.branches
+        while some := list(islice(left, _CHILDREN_AT_ONCE)):
+            with self._lock:
+                leaves = [None if child in branches else devices.get(child) for child in some]
+                templates = [leaf.template if leaf else None for leaf in leaves]
+                created = [leaf.created if leaf else () for leaf in leaves]
+            every_places, high = node.places.after_each(node.path, some), 0
+            for (template, places), equal in groupby(zip(templates, every_places, strict=True)):
+                low, high = high, high + len(list(equal))
+                found = _Leaves(self._matches(template, places), created[low:high]) if template else None
+                yield some[low:high], found
+
+    def _runs_of(self, paths: Sequence[str], leaves: _Leaves, *, are_merged: bool) -> list[Listed]:
+        """The same series as `at` lists for each of these devices."""
+        listing, (matches, created) = self._listing, leaves
+        is_hashed = not (listing.by_path or listing.in_creation_order or len(created[0]) > HASH_ORDER_MAX)
+        keeps_order = (is_hashed and not are_merged) or leaves.were_created_in_turn
+        if listing.joins_devices and not listing.by_path and keeps_order:
+            run = matches.in_hash_order if is_hashed else matches.in_creation_order
+            step = max(1, _JOINED_SERIES // len(run))
+            shares = [(created[low][0], paths[low : low + step]) for low in range(0, len(paths), step)]
+            return [
+                Listed(first, own[0], Kind.SERIES, len(own) * len(run), None, run, own[1:]) for first, own in shares
+            ]
+        return [
+            Listed(first, path, Kind.SERIES, len(run), None, run)
+            for path, own in zip(paths, created, strict=True)
+            for first, run in ([(own[0], matches.in_hash_order)] if is_hashed else matches.runs(own))
+        ]
 
     def _below(self, node: _Node, child: str) -> Iterator[Listed]:
         places = node.places.after(child[len(node.path) + 1 :])
@@ -211,10 +296,13 @@ class _Walk:
             if run := matches.in_hash_order:
                 yield Listed(node.created[0], node.path, Kind.SERIES, len(run), None, run)
             return
+        if not node.created and len(children) == len(node.branch.children):
+            yield from self._one_after_the_other(node, children_in_hash_order(node.path, children))
+            return
         begin = len(node.path) + 1
         wanted = {child[begin:]: child for child in children}
         # The children are copied first, because another thread may add one.
-        names = {*node.template.measurements, *(child[begin:] for child in [*node.branch.children])}
+        names = {*node.template.measurements, *[child[begin:] for child in [*node.branch.children]]}
         for name in in_hash_order(names):
             if name in matches.names:
                 yield self._series(node, name)
@@ -222,7 +310,7 @@ class _Walk:
                 yield from self._below(node, wanted[name])
 
 
-def _merged(rows: Iterator[Listed], later: Iterable[tuple[int, Iterator[Listed]]]) -> Iterator[Listed]:
+def _merged(rows: Iterator[Listed], later: Iterable[_Source]) -> Iterator[Listed]:
     """Merge sorted rows. The `later` ones come with rising lower bounds, and none is begun before it is needed."""
     waiting: list[tuple[Listed, Iterator[Listed]]] = []
 
@@ -235,5 +323,11 @@ def _merged(rows: Iterator[Listed], later: Iterable[tuple[int, Iterator[Listed]]
         while waiting and waiting[0][0].created < first:
             row, earlier = heappop(waiting)
             yield row
-            take_from(earlier)
+            # Usually many rows of one source follow each other. They need not pass through the heap.
+            end = min(first, waiting[0][0].created) if waiting else first
+            for row in earlier:
+                if row.created >= end:
+                    heappush(waiting, (row, earlier))
+                    break
+                yield row
         take_from(source)

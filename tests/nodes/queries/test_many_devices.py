@@ -230,6 +230,29 @@ def test_select_last_has_the_same_rows_by_column(trio, fleet, monkeypatch):
     assert expected == last_rows()
 
 
+@pytest.mark.parametrize("dialect", ["current", "2020"])
+def test_select_last_has_the_same_rows_if_similar_devices_are_listed_together(node, new_name, dialect, monkeypatch):
+    db, password = new_name(), "reader-secret"
+    devices, reader = [f"{db}.h{number // 5}.d{number}" for number in range(15)], f"reader_{db[5:]}"
+    statements = [f"SELECT LAST a FROM {db}.*.*", f"SELECT LAST b, * FROM {db}.h1.d7, {db}.*.*"]
+
+    def last_rows():
+        with Session([node.client_address], dialect=dialect) as root:
+            found = [rows(root, statement) for statement in statements]
+        with Session([node.client_address], reader, password, dialect="current") as user:
+            return [*found, rows(user, f"SELECT LAST * FROM {db}.**")]
+
+    with Session([node.client_address], dialect="current") as session:
+        session.insert_table({"device": np.array(devices), "time": np.arange(15), "a": np.arange(15), "b": np.ones(15)})
+        session.execute(f"CREATE USER {reader} '{password}'")
+        session.execute(f"GRANT READ_DATA ON {db}.h0.**, {db}.h2.d11.b TO USER {reader}")
+    expected = last_rows()
+    assert [15, 30, 11] == list(map(len, expected))
+    monkeypatch.setattr(series_runs, "FEW_SERIES", 1)
+    monkeypatch.setattr(series_runs, "BATCH_SERIES", 12)
+    assert expected == last_rows()
+
+
 def test_select_last_prints_each_type_alike_by_column(sessions, new_name, monkeypatch):
     session, db = sessions[0], new_name()
     numbers = ["0.0", "-0.0", "4.4", "20", "0.001", "0.0009", "1234567", "1e7", "3e30", "NaN"]

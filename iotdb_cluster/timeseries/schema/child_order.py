@@ -1,0 +1,25 @@
+"""Sorts the many children of a node into hash order with arrays, without a loop over their characters."""
+
+from collections.abc import Iterable
+
+import numpy as np
+
+from iotdb_cluster.types.hash_order import bucket_of_hash, in_hash_order, table_size
+
+_MANY_NAMES = 32
+_LONGEST_NAME = 256
+"""All names are padded to the longest one, so a very long one would waste memory."""
+_WEIGHTS = np.array([pow(31, exponent, 1 << 32) for exponent in reversed(range(_LONGEST_NAME))], np.uint32)
+"""Java's hash of a string is the sum of its characters, each times a power of 31. The last one has the weight 1."""
+
+
+def children_in_hash_order(parent: str, children: Iterable[str]) -> list[str]:
+    """The paths of all children of a node, as `in_hash_order` lists their names."""
+    begin, paths = len(parent) + 1, sorted(children)
+    width = max(map(len, paths), default=begin) - begin
+    if len(paths) < _MANY_NAMES or width > _LONGEST_NAME:
+        return [f"{parent}.{name}" for name in in_hash_order([path[begin:] for path in paths])]
+    padded = "".join([path[begin:].rjust(width, "\0") for path in paths]).encode("utf-32-le", "surrogatepass")
+    hashes = np.frombuffer(padded, "<u4").reshape(-1, width) @ _WEIGHTS[-width:]
+    order = np.argsort(bucket_of_hash(hashes, table_size(len(paths))), kind="stable")
+    return [paths[at] for at in order.tolist()]
