@@ -7,16 +7,21 @@ from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.identity import GroupId
 
+SHARE_EVERY_MS = 50
+"""How often the memory limit is divided anew. In each turn, that would slow down small writes."""
+
 
 class DataGroups:
     """Changed only in a turn, read by any thread."""
 
     def __init__(self, runtime: Runtime, memtable_limit_bytes: int) -> None:
-        """The groups share the memory limit equally."""
+        """The groups share the memory limit by their use."""
         self._runtime = runtime
         self._memtable_limit_bytes = memtable_limit_bytes
         self._members: dict[GroupId, DataGroupMember] = {}
         """Replaced with each change, so that readers need no lock."""
+        self._share_at_ms = 0
+        runtime.after_turns(self._after_turn)
 
     def __iter__(self) -> Iterator[DataGroupMember]:
         """The members, ascending by header."""
@@ -67,6 +72,18 @@ class DataGroups:
         self._members = {each: member for each, member in self._members.items() if each != group}
         self._share_memory()
 
+    def _after_turn(self, now_ms: int) -> None:
+        if now_ms >= self._share_at_ms:
+            self._share_at_ms = now_ms + SHARE_EVERY_MS
+            self._share_memory()
+
     def _share_memory(self) -> None:
-        for member in self:
-            member.store.memtable_limit_bytes = self._memtable_limit_bytes // len(self)
+        """Each group may fill what the others leave free, and at least an equal share.
+
+        So once the node's memory is full, the groups that have more than an equal share flush. Often one group gets all
+        writes. With all the memory, it writes fewer and larger files, which need fewer compactions.
+        """
+        used = [(member.store, member.store.memory_bytes) for member in self]
+        free_bytes = self._memtable_limit_bytes - sum([own_bytes for _, own_bytes in used])
+        for store, own_bytes in used:
+            store.memtable_limit_bytes = max(self._memtable_limit_bytes // len(used), own_bytes + free_bytes)

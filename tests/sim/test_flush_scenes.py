@@ -56,6 +56,23 @@ def test_a_single_node_uses_all_its_memory(flushes: dict[GroupStore, list[int]])
     assert [[3, 3]] == first_two(scene, flushes)
 
 
+def memory_by_group(scene: Scene, writes: int) -> list[list[int]]:
+    """The bytes in the memory of each group of the first node, after each of some writes."""
+    found = []
+    for _ in range(writes):
+        scene.write()
+        found.append([member.store.memory_bytes for member in scene.nodes[0].node.groups])
+    return found
+
+
+@pytest.mark.parametrize("databases", [1, 6])
+def test_the_groups_of_a_node_fill_its_memory_together_and_do_not_exceed_it(databases: int) -> None:
+    scene = Scene(databases=databases, memtable_limit_bytes=LIMIT_BYTES).boot()
+    found = memory_by_group(scene, 150)
+    assert max(map(max, found)) > 1.2 * LIMIT_BYTES, "a group takes more than its third"
+    assert max(map(sum, found)) == pytest.approx(3 * LIMIT_BYTES, rel=0.15)
+
+
 def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(flushes):
     scene = Scene().boot()
     for node in scene.nodes:
