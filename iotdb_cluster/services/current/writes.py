@@ -21,6 +21,10 @@ from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire import structs_v3 as structs
 
+REDIRECTED_DEVICES_MAX = 16
+"""A request with more devices gets no redirects. Java's client would divide each later request among the leaders, which
+would then decode all requests and log smaller entries. Without redirects, all nodes decode requests and join them."""
+
 _OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq
 _OfOneDevice = structs.TSInsertRecordsOfOneDeviceReq | structs.TSInsertStringRecordsOfOneDeviceReq
 _Lists = tuple[Sequence[str], Sequence[int], Sequence[Sequence[str]], Sequence[Any]]
@@ -107,12 +111,21 @@ class CurrentWriteService:
         errors = await self._clients.insert_rows(rows, session)
         if errors:
             raise PartsRefused(errors.values(), self._statuses.of_parts(list(map(errors.get, range(rows.count)))))
-        if not session.follows_redirects:
+        if not session.follows_redirects or (is_about_many and _has_many_devices(rows)):
             return self._statuses.success
         leaders = self._clients.other_leaders(rows)
         if is_about_many:
             return self._statuses.redirected_parts(leaders)
         return self._statuses.redirected(leaders[0] if leaders else None)
+
+
+def _has_many_devices(rows: RowBlocks) -> bool:
+    devices: set[str] = set()
+    for each in rows.blocks:
+        devices.update(each.block.devices[: REDIRECTED_DEVICES_MAX + 1])
+        if len(devices) > REDIRECTED_DEVICES_MAX:
+            return True
+    return False
 
 
 def _records(request: structs.TSInsertRecordsReq | structs.TSInsertRecordsOfOneDeviceReq) -> RowBlocks:

@@ -614,6 +614,19 @@ def test_each_row_is_sent_to_the_leader_of_its_own_database(trio, new_name):
             assert alone == ([each.redirectNode for each in parts] if parts else [None] * count)
 
 
+@pytest.mark.parametrize(("count", "codes"), [(16, [200, 400, 400]), (17, [200, 200, 200])])
+def test_a_request_with_many_devices_is_not_redirected(trio, new_name, count, codes):
+    database, found = new_name(), []
+    devices = [f"{database}.d{number}" for number in range(count)]
+    with logged_in(trio[0]) as plain:
+        plain.set_storage_group(database)
+    for node in trio:
+        with current_session(node) as session:
+            rows = IDL.TSInsertRecordsReq(0, devices, [["s"]] * count, [packed_value(INT32, 2)] * count, [2] * count)
+            found.append(code(session.client.insertRecords(rows)))
+    assert codes == sorted(found)
+
+
 def test_a_client_that_names_no_version_is_not_redirected(trio, new_name):
     """The clients of Go and Rust name none. Go's ignores redirects; Rust's takes their code for an error."""
     device = f"{new_name()}.d"
