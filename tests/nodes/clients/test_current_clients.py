@@ -666,7 +666,12 @@ def test_the_first_series_of_a_database_is_created_through_every_node(trio, new_
 
 def test_a_query_has_the_timeout_of_its_request(trio, monkeypatch):
     found = []
-    monkeypatch.setattr(executor, "QueryContext", lambda *given: found.append(given[-1]) or QueryContext(*given))
+
+    def noted(*given, **more):
+        found.append(given[-1])
+        return QueryContext(*given, **more)
+
+    monkeypatch.setattr(executor, "QueryContext", noted)
     with current_session(trio[0]) as session:
         request = IDL.TSExecuteStatementReq(sessionId=0, statement="SHOW VERSION", statementId=1, timeout=5_000)
         assert 200 == session.client.executeQueryStatementV2(request).status.code
