@@ -4,11 +4,13 @@ The defaults for queries and imports follow the total. Large ones are refused wh
 otherwise the kernel would kill a process, and perhaps the node.
 """
 
-from collections.abc import Iterator
+import threading
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from math import ceil
 from pathlib import Path
 from typing import NamedTuple
+from weakref import WeakKeyDictionary
 
 _MIB = 1024 * 1024
 _NOMINAL_STEP_MB = 512
@@ -36,6 +38,24 @@ class Memory(NamedTuple):
 
 PLENTY = Memory(1 << 30, 1 << 30)
 """Stands for the memory of a system that does not tell it, and for that of a simulated node."""
+
+
+class LargeQueries:
+    """Sums up what the large queries of a node hold, because they may all grow at the same moment.
+
+    Any thread may use it. A query leaves the sum when it holds nothing, or when it is collected as garbage.
+    """
+
+    def __init__(self, read_memory: Callable[[], Memory] = lambda: PLENTY) -> None:
+        self.read_memory = read_memory
+        self._lock = threading.Lock()
+        self._held_mb: WeakKeyDictionary[object, int] = WeakKeyDictionary()
+
+    def note(self, query: object, held_mb: int) -> int:
+        """Record what a query holds now. Returns the sum over all queries."""
+        with self._lock:
+            self._held_mb[query] = held_mb
+            return sum(self._held_mb.values())
 
 
 class _Version(NamedTuple):

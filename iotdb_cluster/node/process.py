@@ -19,7 +19,7 @@ from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.journal import Journal
 from iotdb_cluster.logstore.settings import JournalSettings
-from iotdb_cluster.machine_memory import read_memory
+from iotdb_cluster.machine_memory import LargeQueries, read_memory
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
@@ -138,7 +138,7 @@ class NodeProcess:
             ),
             metrics=self._metrics,
         )
-        self._node.context.read_memory = read_memory
+        self._node.context.large_queries = LargeQueries(read_memory)
         self._node.introductions.replaces = replaces
         self._node.failing_processes = self._failing_processes
         self._servers = self._bind(codec)

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
-from iotdb_cluster.machine_memory import PLENTY, Memory
+from iotdb_cluster.machine_memory import LargeQueries
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.old_wording import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
@@ -19,7 +19,7 @@ CLIENT_CHECK_MS = 200
 
 MEMORY_CHECK_BYTES = 8 * MIB
 """A query looks at the machine's memory whenever it has grown by so much. A smaller query is never refused."""
-COPIES_AT_ONCE = 3
+COPIES_AT_ONCE = 2
 """A sort or a join of batches briefly needs so many further copies of what it holds."""
 
 
@@ -75,7 +75,7 @@ class QueryContext:
         precision: Precision = Precision.MS,
         timeout_ms: int | None = None,
         *,
-        read_memory: Callable[[], Memory] = lambda: PLENTY,
+        others: LargeQueries | None = None,
     ) -> None:
         self.id = query_id
         self.zone = zone
@@ -89,9 +89,9 @@ class QueryContext:
         self._ended: RequestError | None = None
         self._held: dict[int, int] = {}
         self._held_bytes = 0
-        self._read_memory = read_memory
+        self._others = others
         self._checked_bytes = 0
-        """The most that the query held at a check of the machine's memory."""
+        """What the query held when it last told the `others`."""
         self.is_abandoned: Callable[[], bool] = lambda: False
         """True if the client has disconnected."""
         self._client_seen_ms = clock.now_ms()
@@ -147,15 +147,17 @@ class QueryContext:
                 "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
                 "(ALIGN BY DEVICE in the current dialect)"
             )
-        if self._held_bytes >= self._checked_bytes + MEMORY_CHECK_BYTES:
-            self._checked_bytes = self._held_bytes
-            self._check_machine()
+        if self._others is not None and abs(self._held_bytes - self._checked_bytes) >= MEMORY_CHECK_BYTES:
+            self._check_machine(self._others)
 
-    def _check_machine(self) -> None:
+    def _check_machine(self, others: LargeQueries) -> None:
         """Each query has a limit, but many at once could take all memory, and the kernel would kill the node."""
-        memory, held_mb = self._read_memory(), self._held_bytes // MIB
-        if memory.spare_mb < COPIES_AT_ONCE * held_mb:
+        has_grown = self._held_bytes > self._checked_bytes
+        self._checked_bytes = self._held_bytes if self._held_bytes >= MEMORY_CHECK_BYTES else 0
+        all_mb = others.note(self, self._checked_bytes // MIB)
+        if has_grown and (memory := others.read_memory()).spare_mb < COPIES_AT_ONCE * all_mb:
+            others.note(self, 0)
             raise QueryTooLarge(
-                f"the query holds {held_mb} MB, and the node has only {memory.available_mb:,} of its "
+                f"large queries hold {all_mb:,} MB, and the node has only {memory.available_mb:,} of its "
                 f"{memory.total_mb:,} MB of memory left: try again when fewer queries run, or select less at once"
             )

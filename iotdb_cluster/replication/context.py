@@ -1,11 +1,11 @@
 """The objects that all members of a node share: runtime, clock, disk, peers and settings."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.machine_memory import PLENTY, Memory
+from iotdb_cluster.machine_memory import LargeQueries
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.replication.peers import Peers
 from iotdb_cluster.replication.runtime import Runtime
@@ -50,7 +50,7 @@ class Context:
     submit: Submit
     metrics: Metrics
     hasher: Hasher
-    read_memory: Callable[[], Memory] = lambda: PLENTY
+    large_queries: LargeQueries = field(default_factory=LargeQueries)
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.machine_memory import Memory
+from iotdb_cluster.machine_memory import LargeQueries, Memory
 from iotdb_cluster.query.context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.sizes import MIB
@@ -60,14 +60,21 @@ def test_the_memory_of_all_operators_counts(context: QueryContext) -> None:
     context.track_memory(other, 2 * MIB)
 
 
-def test_only_a_large_query_is_refused_while_the_machine_is_short_of_memory(clock: HandClock) -> None:
-    context = QueryContext(1, clock, Settings(), None, read_memory=lambda: memory)
-    memory = Memory(2_048, 0)
+def test_a_small_query_is_never_refused_for_the_machines_memory(clock: HandClock) -> None:
+    context = QueryContext(1, clock, Settings(), None, others=LargeQueries(lambda: Memory(2_048, 0)))
     context.track_memory(clock, 7 * MIB)
-    memory = Memory(2_048, 700)
-    context.track_memory(clock, 50 * MIB)
-    with pytest.raises(QueryTooLarge, match="holds 70 MB, and the node has only 700 of its 2,048 MB"):
-        context.track_memory(clock, 70 * MIB)
+    with pytest.raises(QueryTooLarge, match="only 0 of its 2,048 MB"):
+        context.track_memory(clock, 8 * MIB)
+
+
+def test_large_queries_share_what_the_machine_can_spare(clock: HandClock) -> None:
+    others = LargeQueries(lambda: Memory(2_048, 700))
+    first, second, third = (QueryContext(1, clock, Settings(), None, others=others) for _ in range(3))
+    first.track_memory(clock, 60 * MIB)
+    with pytest.raises(QueryTooLarge, match="large queries hold 120 MB, and the node has only 700 of its 2,048 MB"):
+        second.track_memory(clock, 60 * MIB)
+    first.track_memory(clock, 0)
+    third.track_memory(clock, 90 * MIB)
 
 
 def test_the_consistency_level_of_the_session_replaces_the_setting(clock: HandClock) -> None:

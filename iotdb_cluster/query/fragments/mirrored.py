@@ -95,4 +95,4 @@ class MirroredReads:
 
     def _context(self) -> QueryContext:
         node = self._node.context
-        return QueryContext(next(self._query_ids), node.clock, node.settings, None, read_memory=node.read_memory)
+        return QueryContext(next(self._query_ids), node.clock, node.settings, None, others=node.large_queries)

@@ -184,7 +184,7 @@ class Fragments:
     def _context(self, request: calls.ReadRequest) -> QueryContext:
         """Callers do not cancel a call, so an abandoned one ends at its deadline."""
         node = self._node.context
-        context = QueryContext(0, node.clock, node.settings, request.consistency, read_memory=node.read_memory)
+        context = QueryContext(0, node.clock, node.settings, request.consistency, others=node.large_queries)
         context.deadline = self._deadline(request.timeout_ms)
         return context
 

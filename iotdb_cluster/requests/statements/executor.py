@@ -92,7 +92,7 @@ class Statements:
             zone,
             self._node.precision,
             timeout_ms,
-            read_memory=context.read_memory,
+            others=context.large_queries,
         )
 
     async def query(
