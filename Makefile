@@ -13,6 +13,9 @@
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
 #   make bench, bench-queries, bench-history, bench-moves, bench-peers   rewrite parts of docs/performance.md
+#   make deb [REVISION=n]            dist/*.deb for this distribution and architecture; needs debhelper
+#   make wheels                      dist/wheels: all that pip needs on a machine without the internet
+#   make test-package                the package in containers with a real systemd; needs root
 #   make clean
 # .ci/run and .ci/long call these and the other targets: see docs/internals/testing.md.
 
@@ -36,7 +39,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
 .PHONY: help analysts run test test-slow test-slow-cases test-seeds lint verify fix sim sim-bugs random-sql test-process interop \
-  test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions test-searches test-shuffled \
+  deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions test-searches test-shuffled \
   bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
@@ -68,6 +71,22 @@ analysts: $(VENV)/.has-test
 $(VENV)/.has-peers: $(VENV)/.has-test
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[peers]'
 	@touch $@
+
+# ---- packages
+
+DIST ?= dist
+REVISION ?= 1
+
+# The wheels fit only the version of this Python. Older ones are deleted, because pip would choose the highest version.
+wheels:
+	@test -n "$(PYTHON)" || { echo "Python 3.11 or later is needed (set PYTHON=/path/to/python3)"; exit 1; }
+	rm -rf $(DIST)/wheels
+	tools=$$(mktemp -d) && trap 'rm -rf "$$tools"' EXIT && $(PYTHON) -m venv "$$tools" && \
+	  "$$tools/bin/pip" wheel --quiet --disable-pip-version-check -c constraints.txt -w $(DIST)/wheels .
+
+deb: override PYTHON = /usr/bin/python3
+deb: wheels
+	debian/build $(DIST)/wheels $(DIST) $(REVISION)
 
 # ---- doing
 
@@ -121,7 +140,7 @@ test-versions: $(VENV)/.has-test
 	$(PYTEST) -m long $(VERSIONS)
 
 # The long tests in these places have targets of their own.
-OWN_TARGETS := tests/upgrade tests/power_cuts $(VERSIONS)
+OWN_TARGETS := tests/package tests/upgrade tests/power_cuts $(VERSIONS)
 
 test-process: $(VENV)/.has-test
 	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),$(OWN_TARGETS:%=--ignore=%)) $(PARALLEL) --durations=10
@@ -129,6 +148,9 @@ test-process: $(VENV)/.has-test
 test-power-cuts: $(VENV)/.has-test
 	@command -v strace > /dev/null || { echo "strace is missing: install the Debian package strace"; exit 1; }
 	$(PYTEST) -m "process and long" tests/power_cuts --no-skips --durations=10
+
+test-package: $(VENV)/.has-test
+	$(PYTEST) -m "process and long" tests/package --no-skips --durations=10
 
 # Without --no-skips, a language whose tools are missing could look as if it had passed.
 test-thrift: $(VENV)/.has-test

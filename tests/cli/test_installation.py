@@ -48,7 +48,7 @@ def test_init_writes_all_units_for_this_python(tmp_path):
 
 
 def test_the_units_of_the_package_outlast_its_releases(monkeypatch):
-    monkeypatch.setattr(sys, "prefix", "/usr/lib/iotdb-cluster/releases/0.5.0-1")
+    monkeypatch.setattr(sys, "prefix", "/usr/lib/iotdb-cluster/release-0.5.0-1")
     assert f"ExecStart={PACKAGE_PYTHON} -m" in unit_text("iotdb-cluster.service")
     run("init", "--install")
     assert not Path("machine/etc/systemd").exists()

@@ -36,7 +36,7 @@ def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machine
 
     server.follow("mqtt.md", "The broker")
     first.follow("mqtt.md", "The subscriber")
-    wait_for(lambda: "broker_subscribed" in first.journal("iotdb-mqtt"), "the subscriber is ready")
+    wait_for(lambda: "broker_subscribed" in first.journal("iotdb-mqtt@hall"), "the subscriber is ready")
     assert "-9.5" in first.follow("mqtt.md", "A first reading")
 
     series = first.follow("alarms.md", "On the machine of a node")

@@ -15,7 +15,7 @@ SERVICE_CONF = Path("/etc/iotdb-cluster")
 SERVICE_DATA_DIR = "/var/lib/iotdb-cluster"
 
 PACKAGE_PYTHON = Path("/usr/lib/iotdb-cluster/python")
-"""Runs the newest release of the Debian package."""
+"""Runs the newest release of the Debian package (docs/internals/package.md, "Upgrades")."""
 
 _TEMPLATES = Path(__file__).with_name("units")
 _PARTS = {"@SANDBOX@": "sandbox.part", "@CLUSTER@": "cluster.part"}
