@@ -178,6 +178,7 @@ bench: $(VENV)/.has-test
 
 bench-queries: $(VENV)/.has-test
 	$(BIN)/python -m bench queries standard fleet polled --beside release:4 --page
+	$(BIN)/python -m bench halls --beside release:5 --page
 
 bench-history: $(VENV)/.has-test
 	$(BIN)/python -m bench walk dense sparse series databases --beside release:4 --page
@@ -185,7 +186,7 @@ bench-history: $(VENV)/.has-test
 
 bench-moves: $(VENV)/.has-test
 	$(BIN)/python -m bench moves spread --page
-	$(BIN)/python -m bench scaling --beside release:4 --page
+	$(BIN)/python -m bench scaling --beside release:5 --page
 
 bench-peers: $(VENV)/.has-peers
 	$(BIN)/python -m bench lines --nodes 1 --beside release:4 --beside influxdb --beside questdb --seconds 2 --page

@@ -51,11 +51,12 @@ WORKLOADS = {
     "sparse": Workload(cardinality.sparse),
     "series": Workload(cardinality.series),
     "fleet": Workload(fleets.fleet),
+    "halls": Workload(fleets.halls),
     "polled": Workload(fleets.polled, (3,), release_nodes=3),
     "databases": Workload(cardinality.databases),
     "commands": Workload(commands.commands),
     "failover": Workload(membership.failover, (3,), ()),
     "moves": Workload(membership.moves, (3,), ()),
-    "scaling": Workload(spread.scaling, (6, 3), release_nodes=3),
+    "scaling": Workload(spread.scaling, (12, 6, 3), release_nodes=3),
     "spread": Workload(spread.spread, (6, 3), ()),
 }

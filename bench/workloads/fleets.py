@@ -24,6 +24,7 @@ ROWS_OF_A_DEVICE = 10
 REQUESTS_A_SECOND = 20
 FIRST_REQUESTS = 30
 REPEATS = 3
+HALLS, HALL_ROUNDS = 100, 5
 
 
 def fleet(run: Run) -> None:
@@ -45,6 +46,31 @@ def fleet(run: Run) -> None:
         if not isinstance(cluster, EarlierRelease):
             took_ms = cluster.cpu_ms(partial(_check_scan, cluster, devices, values))
             run.add(f"`Session.scan`, {len(devices):,} devices, CPU ms", cluster, took_ms)
+
+
+def halls(run: Run) -> None:
+    """SELECT LAST of one series and of all ten, of 10,000 devices in 100 halls, from files."""
+    devices = [f"root.plant.h{number % HALLS:02}.d{number:05}" for number in range(run.scaled(10_000, least=HALLS))]
+    devices.sort()
+    for cluster in run.clusters:
+        for row in range(ROWS_OF_A_DEVICE):
+            last = write_row(cluster, devices, BEGIN_MS + row * STEP_MS)
+        cluster.flush()
+    one, every = "SELECT LAST s0 FROM root.**", "SELECT LAST * FROM root.**"
+    cases = {
+        "one series of each device, after a restart": (one, last[0]),
+        "one series of each device, repeated": (one, last[0]),
+        "all series": (every, last.T),
+    }
+    times_ms = {(case, cluster): list[float]() for case in cases for cluster in run.clusters}
+    for _ in range(HALL_ROUNDS):
+        for cluster in run.clusters:
+            cluster.restart()
+            cluster.session.execute("SHOW DATABASES")  # The first statement of a process imports modules.
+            for case, (sql, expected) in cases.items():
+                times_ms[case, cluster] += filter(None, [cluster.query_ms(sql, expected)])
+    for (case, cluster), took_ms in times_ms.items():
+        run.add(f"{case}, CPU ms", cluster, statistics.median(took_ms) if took_ms else None)
 
 
 def _devices(database: str, count: int) -> list[str]:

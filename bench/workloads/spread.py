@@ -2,68 +2,152 @@
 
 import itertools
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from typing import NamedTuple
 
 import numpy as np
+import pyarrow as pa
 from numpy.typing import NDArray
 
 from bench import writers
 from bench.load import Load
 from bench.run import Run
-from bench.systems.cluster import Cluster
+from bench.systems.cluster import TIMEOUT_MS, Cluster
 from bench.systems.system import wait_for
+from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.node_changes import Removal, RemovalResult
+from iotdb_cluster.client.session import Session
 
 REPLICAS, GROWN = 3, 6
 CLIENTS, REQUESTS, ROUNDS, WARM_UP = 24, 1_200, 2, 2
+TABLE_SIZE = 24
+IDLE_SPANS, IDLE_SPAN_S = 3, 1.0
 CHANGE_TIMEOUT_S, PAUSE_S = 1_200, 0.1
 
 
+class _Case(NamedTuple):
+    """A kind of client. A request has `size` times 1,000 rows."""
+
+    name: str
+    writer: Callable[..., Iterator[None]]
+    clients: int = CLIENTS
+    size: int = 1
+    has_group_for_each_node: bool = False
+
+    def requests_of_each(self, run: Run, rounds: int = 1) -> int:
+        """How many requests each client sends in a round."""
+        return max(1, run.scaled(REQUESTS) // (self.clients * self.size * rounds))
+
+
+def _direct_tables(port: int, database: str, *, begin_ms: int) -> Iterator[None]:
+    """`Session.insert_table` with `direct=True`. A table has some rows of each device, as a piece of an import has."""
+    random, rows = np.random.default_rng(begin_ms), TABLE_SIZE * writers.ROWS
+    devices = pa.array([f"d{row % writers.FLEET}" for row in range(rows)]).dictionary_encode()
+    with Session([(writers.LOOPBACK, port)], direct=True, timeout_ms=TIMEOUT_MS) as session:
+        for time_ms in itertools.count(begin_ms, writers.STEP_MS):
+            values = dict(zip(writers.NAMES, random.normal(20, 5, (writers.FIELDS, rows)), strict=True))
+            table = pa.table({"device": devices, "time": time_ms + np.arange(rows) // writers.FLEET, **values})
+            session.insert_table(table, prefix=f"root.{database}")
+            yield
+
+
+_RECORDS = _Case("1,000 devices a request", writers.records)
+_CASES = (
+    _Case("tablets", partial(writers.tablets, is_current=True, devices=writers.FLEET)),
+    _RECORDS,
+    _Case("large tables with `direct=True`", _direct_tables, 2, TABLE_SIZE, has_group_for_each_node=True),
+)
+
+
 def scaling(run: Run) -> None:
-    """The CPU time of the busiest node for the same requests to one database, in clusters of different sizes."""
-    each_count = run.scaled(REQUESTS, CLIENTS * ROUNDS) // (CLIENTS * ROUNDS)
-    tablets = partial(writers.tablets, is_current=True, devices=writers.FLEET)
-    for name, writer in (("tablets", tablets), ("1,000 devices a request", writers.records)):
-        if run.only not in name:
+    """The CPU time of the busiest node for the same 1,000 rows to one database, in clusters of different sizes."""
+    # The clusters take turns, and only one runs at a time. The heartbeats of all would overload a small machine.
+    for cluster in run.clusters:
+        cluster.stop()
+    for case in _CASES:
+        if run.only not in case.name:
             continue
-        clients = {cluster: _connect(cluster, writer, ROUNDS * each_count) for cluster in run.clusters}
-        used_s = {cluster: np.zeros(len(cluster.local.nodes)) for cluster in clients}
-        for _ in range(ROUNDS):
-            for cluster, own in clients.items():
-                used_s[cluster] += _load(cluster, own, each_count)
-        busiest_ms = {cluster: 1000 * used_s[cluster].max() / (CLIENTS * ROUNDS * each_count) for cluster in clients}
-        for cluster in clients:
-            _check_rows(cluster, ROUNDS * each_count)
-            run.add(f"{name}, CPU ms of the busiest node", cluster, busiest_ms[cluster])
-        for base in (cluster for cluster in clients if len(cluster.local.nodes) == REPLICAS):
-            for cluster in clients:
-                run.add(f"{name}, against {base.name}", cluster, busiest_ms[cluster] / busiest_ms[base])
+        each_count = case.requests_of_each(run, ROUNDS)
+        thousands = case.clients * case.size * ROUNDS * each_count
+        used_s = {cluster: np.zeros(len(cluster.local.nodes)) for cluster in run.clusters}
+        work_s = {cluster: used.copy() for cluster, used in used_s.items()}
+        for _, cluster in itertools.product(range(ROUNDS), run.clusters):
+            used, idle = _round(cluster, case, each_count)
+            # Each round has new nodes in new places, so they are matched by their load.
+            used_s[cluster] += np.sort(used) / thousands
+            work_s[cluster] += np.sort(used - idle) / thousands
+        _add_busiest(run, case.name, used_s)
+        _add_busiest(run, f"{case.name}, without idle time", work_s)
+
+
+def _round(cluster: Cluster, case: _Case, each_count: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+    """The CPU seconds of each node for a load, and those that it would have used in that time without requests.
+
+    Nodes that share a few cores need much longer for the load than on their own machines. So their heartbeats count
+    for more than they would there.
+    """
+    clients = _connect(cluster, case, each_count)
+    begun_s = time.monotonic()
+    used_s = _load(cluster, clients, each_count)
+    took_s = time.monotonic() - begun_s
+    del clients  # Their sessions log out while the nodes still run.
+    _check_rows(cluster, case, each_count)
+    idle_s = took_s * _idle_shares(cluster)
+    cluster.stop()
+    return used_s, idle_s
+
+
+def _idle_shares(cluster: Cluster) -> NDArray[np.float64]:
+    """The share of a core that each node uses without requests. The least of some spans leaves compactions out."""
+    used_s = [cluster.cpu_s_by_node()]
+    for _ in range(IDLE_SPANS):
+        time.sleep(IDLE_SPAN_S)
+        used_s.append(cluster.cpu_s_by_node())
+    shares: NDArray[np.float64] = np.diff(used_s, axis=0).min(axis=0) / IDLE_SPAN_S
+    return shares
+
+
+def _add_busiest(run: Run, name: str, used_s: Mapping[Cluster, NDArray[np.float64]]) -> None:
+    for cluster, used in used_s.items():
+        run.add(f"{name}, CPU ms of the busiest node", cluster, 1000 * used.max())
+        run.add(f"{name}, CPU ms of the average node", cluster, 1000 * used.mean())
+    for base in (cluster for cluster in used_s if len(cluster.local.nodes) == REPLICAS):
+        for cluster, used in used_s.items():
+            run.add(f"{name}, against {base.name}", cluster, used.max() / used_s[base].max())
 
 
 def spread(run: Run) -> None:
     """The bytes of each node for one database. The cluster of three nodes then grows and shrinks."""
-    each_count = run.scaled(REQUESTS) // CLIENTS
+    each_count = _RECORDS.requests_of_each(run)
     for cluster in run.clusters:
-        _load(cluster, _connect(cluster, writers.records, each_count), each_count)
+        _load(cluster, _connect(cluster, _RECORDS, each_count), each_count)
         _add_shares(run, cluster, "")
         if len(cluster.local.nodes) == REPLICAS:
             _grow_and_shrink(run, cluster)
-        _check_rows(cluster, each_count)
+        _check_rows(cluster, _RECORDS, each_count)
         cluster.stop()
 
 
-def _connect(cluster: Cluster, writer: Callable[..., Iterator[None]], each_count: int) -> list[Iterator[None]]:
+def _connect(cluster: Cluster, case: _Case, each_count: int) -> list[Iterator[None]]:
     """Clients of an empty database that use all nodes alike. Their first requests have created the series."""
     cluster.restart(empty=True)
-    cluster.session.execute("CREATE DATABASE root.plant")
+    groups = f" WITH DATA_REGION_GROUP_NUM={len(cluster.local.nodes)}" if case.has_group_for_each_node else ""
+    cluster.session.execute(f"CREATE DATABASE root.plant{groups}")
+    wait_for(partial(_headers_lead, cluster), "each node leads its own group")
     nodes, span_ms = itertools.cycle(cluster.local.nodes), (each_count + WARM_UP) * writers.STEP_MS
     clients = [
-        writer(next(nodes).client_port, "plant", begin_ms=writers.BEGIN_MS + at * span_ms) for at in range(CLIENTS)
+        case.writer(next(nodes).client_port, "plant", begin_ms=writers.BEGIN_MS + at * span_ms)
+        for at in range(case.clients)
     ]
     _load(cluster, clients, WARM_UP)
     return clients
+
+
+def _headers_lead(cluster: Cluster) -> bool:
+    reports = [ask_report((node.ip, node.meta_port)) for node in cluster.local.nodes]
+    return all(report and all(each.header in (None, each.leader) for each in report.groups) for report in reports)
 
 
 def _load(cluster: Cluster, clients: Sequence[Iterator[None]], each_count: int) -> NDArray[np.float64]:
@@ -75,8 +159,8 @@ def _load(cluster: Cluster, clients: Sequence[Iterator[None]], each_count: int) 
     return np.array(cluster.cpu_s_by_node()) - before
 
 
-def _check_rows(cluster: Cluster, each_count: int) -> None:
-    rows = writers.ROWS * CLIENTS * (each_count + WARM_UP)
+def _check_rows(cluster: Cluster, case: _Case, each_count: int) -> None:
+    rows = writers.ROWS * case.size * case.clients * (each_count + WARM_UP)
     cluster.query_ms("SELECT count(s1) FROM root.plant.* GROUP BY LEVEL = 1", [rows])
 
 
