@@ -107,24 +107,24 @@ def _rates(
                 loads[system] = running.enter_context(load)
         # The first round creates the series, and lets a Java server compile its code.
         first = {system: _burst(load, run.seconds) for system, load in loads.items()}
-        before_s = {cluster: _flushed_cpu_s(cluster) for cluster in run.clusters}
+        before_s = {cluster: flushed_cpu_s(cluster) for cluster in run.clusters}
         rounds = [{system: _burst(load, run.seconds) for system, load in loads.items()} for _ in range(ROUNDS)]
     for system in loads:
         run.add(f"{case}, rows/s", system, size.rows * statistics.median(each[system].per_s for each in rounds))
     for cluster in run.clusters:
         requests = sum(len(each[cluster].ended_at_s) for each in rounds)
-        cpu_ms = 1000 * (_flushed_cpu_s(cluster) - before_s[cluster]) / requests
+        cpu_ms = 1000 * (flushed_cpu_s(cluster) - before_s[cluster]) / requests
         run.add(f"{case}, CPU ms a request", cluster, cpu_ms)
         # Each client has sent one request when it connected.
-        _check_points(cluster, size.points * (clients + len(first[cluster].ended_at_s) + requests))
+        check_points(cluster, size.points * (clients + len(first[cluster].ended_at_s) + requests))
 
 
-def _flushed_cpu_s(cluster: Cluster) -> float:
+def flushed_cpu_s(cluster: Cluster) -> float:
     cluster.session.execute("FLUSH")
     return cluster.cpu_s()
 
 
-def _check_points(cluster: Cluster, expected: int) -> None:
+def check_points(cluster: Cluster, expected: int) -> None:
     def has_all(answer: pa.Table) -> bool:
         return bool(expected == sum(column[0].as_py() for column in answer.columns))
 
