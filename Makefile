@@ -177,20 +177,21 @@ bench: $(VENV)/.has-test
 	$(BIN)/python -m bench failover --page
 
 bench-queries: $(VENV)/.has-test
-	$(BIN)/python -m bench queries standard fleet polled --beside release:4 --page
+	$(BIN)/python -m bench queries standard fleet polled --beside release:5 --page
 	$(BIN)/python -m bench halls --beside release:5 --page
 
 bench-history: $(VENV)/.has-test
-	$(BIN)/python -m bench walk dense sparse series databases --beside release:4 --page
-	$(BIN)/python -m bench history --beside release:4 --beside duckdb --page
+	$(BIN)/python -m bench walk dense sparse series databases --beside release:5 --page
+	$(BIN)/python -m bench history --beside release:5 --beside duckdb --page
 
 bench-moves: $(VENV)/.has-test
 	$(BIN)/python -m bench moves spread --page
 	$(BIN)/python -m bench scaling --beside release:5 --page
 
 bench-peers: $(VENV)/.has-peers
-	$(BIN)/python -m bench lines --nodes 1 --beside release:4 --beside influxdb --beside questdb --seconds 2 --page
-	$(BIN)/python -m bench rows --beside release:4 --beside etcd --seconds 1.5 --page
+	$(BIN)/python -m bench lines --nodes 1 --beside release:5 --beside influxdb --beside questdb --seconds 2 --page
+	$(BIN)/python -m bench costs --beside release:5 --beside release:4 --page
+	$(BIN)/python -m bench rows --beside release:5 --beside etcd --seconds 1.5 --page
 
 clean:
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
