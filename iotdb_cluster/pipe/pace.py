@@ -11,6 +11,7 @@ FIRST_POINTS, LEAST_POINTS, MOST_POINTS = 20_000, 200, 500_000
 FAST_POINTS = 100_000
 """A link that carries requests of this size has about a Mbit/s or more."""
 REQUESTS_OF_PIECE = 4
+_FITTING_MAX_POINTS = 4 * MOST_POINTS
 _BYTES_PER_KBIT = 125
 
 
@@ -26,13 +27,21 @@ class Pace:
         self.timer = timer
         self._bytes_per_s = inf if max_kbit is None else max_kbit * _BYTES_PER_KBIT
         self._round_trip_s = inf
-        self.request_points = int(max(LEAST_POINTS, min(FIRST_POINTS, self._bytes_per_s * REQUEST_S)))
+        self._fitting_points = int(max(LEAST_POINTS, min(FIRST_POINTS, self._bytes_per_s * REQUEST_S)))
+        """How many the link carries in `REQUEST_S`."""
         self.link_bytes = 0
 
     @property
+    def request_points(self) -> int:
+        return min(MOST_POINTS, self._fitting_points)
+
+    @property
     def piece_points(self) -> int:
-        """A piece is compared and finished as a whole, so new changes wait for it."""
-        return REQUESTS_OF_PIECE * self.request_points
+        """A piece is compared and finished as a whole, so new changes wait for it.
+
+        On a fast link it grows beyond a few requests, because the edge decodes whole row groups for each piece.
+        """
+        return REQUESTS_OF_PIECE * self._fitting_points
 
     def is_worth_routing(self, points: int) -> bool:
         """Finding the leaders of the centre costs round trips, and bytes that a limit on the rate does not count."""
@@ -50,14 +59,14 @@ class Pace:
         """Adjust the size of requests. A small write says nothing about larger ones, unless it was slow."""
         took_s = max(1e-3, self.timer.now_s() - begun_s)
         fitting = points * (REQUEST_S + 2 * self._round_trip_s) / took_s
-        if fitting < points:
+        if fitting < points or (points >= MOST_POINTS // 2 and fitting < self._fitting_points):
             self._resize(max(fitting, self.request_points / 4))
-        elif fitting > self.request_points:
-            self._resize(min(fitting, max(4 * points, self.request_points)))
+        elif fitting > self._fitting_points:
+            self._resize(min(fitting, max(4 * points, self._fitting_points)))
 
     def after_failure(self) -> None:
         """A link may fail so often that only small requests get through."""
         self._resize(self.request_points / 4)
 
     def _resize(self, points: float) -> None:
-        self.request_points = int(min(MOST_POINTS, max(LEAST_POINTS, points)))
+        self._fitting_points = int(min(_FITTING_MAX_POINTS, max(LEAST_POINTS, points)))

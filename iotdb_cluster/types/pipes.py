@@ -19,8 +19,8 @@ from iotdb_cluster.types.ttl_rules import expired_for
 PIPE_JOB = "pipe"
 """The kind of job as which a sender reports to both sides."""
 
-TALLY_MAX_POINTS = 4_000_000
-"""A node counts at most about so many points for one call. That takes less than a second."""
+TALLY_MAX_POINTS = 16_000_000
+"""A node counts at most about so many points for one call. That takes about a second."""
 SCOPES_MAX = 64
 
 INTERVAL_RANGE_MS = (100, 31 * 86_400_000)
