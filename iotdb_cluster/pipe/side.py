@@ -1,7 +1,7 @@
 """The calls of a pipe's sender to the edge or to the centre."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import accumulate
 from typing import Any
 
@@ -41,6 +41,7 @@ TIMEOUT_MS, LONGEST_TIMEOUT_MS = 30_000, 960_000
 _CALL_BYTES = 200
 """About what the frames, the names and the headers of TCP add to a call and its answer."""
 _CELL_BYTES = 9
+_REPETITIONS = 4
 _CA_FLAG = "--ca-file"
 _DEVICES_OF_CALL = 20_000
 
@@ -178,8 +179,14 @@ class Side(Session):
         return view
 
     def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> bytes:
+        """A repeatable call of `Failover` would give up a count after 5 s, and start more copies of it."""
         failover = route or self._logins.failover_for()
+        for _ in range(_REPETITIONS if self.only_reads else 0):
+            with suppress(OutcomeUnknown):  # The last attempt raises it.
+                return self._ask_once(failover, method, arguments)
+        return self._ask_once(failover, method, arguments)
 
+    def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> bytes:
         def attempt(login: Login, timeout_ms: int) -> bytes:
             if login is not self._last_logins.get(failover):
                 self._last_logins[failover], self.login_count = login, self.login_count + 1
@@ -196,7 +203,7 @@ class Side(Session):
         timeout_ms, begun_s = self._timeouts_ms.get(method, TIMEOUT_MS), self.pace.timer.now_s()
         try:
             with self._labelled():
-                body = failover.run(attempt, repeatable=self.only_reads, timeout_ms=timeout_ms)
+                body = failover.run(attempt, repeatable=False, timeout_ms=timeout_ms)
         except OutcomeUnknown:
             # A dead link should be noticed soon, but a large schema may need minutes on a slow one.
             if 1_000 * (self.pace.timer.now_s() - begun_s) > timeout_ms / 2:

@@ -27,6 +27,7 @@ from iotdb_cluster.types.jobs import safe_text
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan, DeletePlan, start_recording_plan
 from iotdb_cluster.types.schema import ALIAS, Measurement
+from iotdb_cluster.types.sizes import MIB
 
 ORIGINS_MAX = 16
 
@@ -90,8 +91,20 @@ async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: Devic
     await _state_of_holder(call, sender)
     _check_columns(rows, await columns_of(call, sender.target))
     rows = replace(rows, devices=tuple([sender.target.path + device for device in rows.devices])).with_values()
-    if not len(rows):
-        return 0
+    # Packed rows that fit into a message may be many times too large for an entry of the log.
+    parts = _parts_of(rows, call.node.context.settings.frame_max_mb * MIB // 2) if len(rows) else ()
+    return sum([await _insert(call, writes, part) for part in parts])
+
+
+def _parts_of(rows: DeviceRows, max_bytes: int) -> Iterator[DeviceRows]:
+    if len(rows) == 1 or rows.size_bytes <= max_bytes:
+        yield rows
+        return
+    for low, high in ((0, len(rows) // 2), (len(rows) // 2, len(rows))):
+        yield from _parts_of(rows.slice(low, high).with_values(), max_bytes)
+
+
+async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
     blocks = RowBlocks(len(rows), [PlacedBlock(block_of(rows), np.arange(len(rows)))], [])
     refused = await writes.insert_rows(blocks, call.deadline)
     for error in refused.values():
