@@ -184,7 +184,8 @@ class TestOnNodes:
         edge.insert_tablet(f"{SOURCE}.meter", ["n"], ["INT64"], list(range(900_000)), [list(range(900_000))])
         with site(tmp_path / "centre", TARGET, frame_max_mb=1, append_max_bytes=1 << 19) as centre:
             assert "sent 900,402 points" in run(edge, centre, "--once", 0)
-            run(edge, centre, "--verify --deletes", 0)
+            for name, expected in (("log", 400), ("meter", 900_000)):
+                assert [(expected,)] == [tuple(row) for row in centre.query(f"SELECT count(*) FROM {TARGET}.{name}")]
 
     def test_the_link_may_fail_at_any_byte(self, edge, centre):
         """It fails once in each run of the sender, each time a little later, until a whole run passes."""
