@@ -7,6 +7,7 @@ from bench.run import Run
 from bench.workloads import (
     cardinality,
     commands,
+    costs,
     files,
     fleets,
     history,
@@ -40,6 +41,7 @@ WORKLOADS = {
     "lines": Workload(writes.lines, (1, 3), ("release", "influxdb", "questdb")),
     "repeated": Workload(writes.repeated, beside=("release", "iotdb")),
     "rows": Workload(writes.rows, (1, 3), ("release", "etcd")),
+    "costs": Workload(costs.costs),
     "mqtt": Workload(mqtt.mqtt, beside=()),
     "pipe": Workload(pipes.pipe, beside=()),
     "dashboard": Workload(queries.dashboard, beside=("release", "iotdb")),
