@@ -8,6 +8,7 @@ import pytest
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode
+from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.roster import Roster
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.pending import Pending, drive
@@ -20,6 +21,7 @@ from iotdb_cluster.requests.node_changes import (
     NodeChanges,
 )
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.membership import Membership
 
@@ -64,7 +66,10 @@ class Asked:
 
     @property
     def state(self) -> Any:
-        return SimpleNamespace(roster=self.roster, is_being_set_up=False)
+        state = MetaState(roster=self.roster)
+        return SimpleNamespace(
+            roster=self.roster, node=state.node, zones=state.zones, format=NEWEST_FORMAT, is_being_set_up=False
+        )
 
     def add(self, node: Node = NEW) -> int:
         """The answer to `addNode`."""
@@ -83,8 +88,9 @@ class Asked:
         assert self.roster is not None
         self.roster = self.missed(self.roster)
 
-    async def _believe(self, new: Node, deadline: Deadline) -> None:
+    async def _believe(self, new: Node, deadline: Deadline) -> Any:
         """Whoever it is, it answers at its address."""
+        return SimpleNamespace(node=new, zone="", replaces=None)
 
     async def _execute(self, group: GroupId, plan: bytes, deadline: Deadline) -> None:
         self.entered += 1

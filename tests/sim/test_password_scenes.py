@@ -56,7 +56,8 @@ def test_hashes_keep_their_old_form_until_the_upgrade_is_complete_and_users_keep
     scene.sql(GRANT)
     scene.sql("ALTER USER anna SET PASSWORD 'third'")
     log_in(scene, first, "bert", "first")
-    log_in(scene, others[0], "root", "root")
+    # Another node may still have a connection to the leader from before its restart. A renewal is not repeated at once.
+    log_in(scene, scene.leader(), "root", "root")
     new = accounts_of(scene)
     anna, bert = new.users
     assert has_parameters(anna.secret)

@@ -111,7 +111,10 @@ class InstallScene(SpreadScene):
             replicas = [self.replica(node) for node in (self.first, *self.followers) if node.is_alive]
             if not any(each.raft.is_leader and each.raft.has_committed_own_term for each in replicas):
                 return f"commit indexes {[each.raft.commit_index for each in replicas]}"
-            return "a move is left" if self.first.node.cluster.state.moves.records else None
+            state = self.first.node.cluster.state
+            if state.table is None:
+                return "the node has not applied the meta log since its start"
+            return "a move is left" if state.moves.records else None
 
         self.run_until(objection, 15 * self.short_ms, "the target does not commit")
 
