@@ -1,5 +1,6 @@
 """Whatever happens to a pipe, its sides end equal, or the loss is listed."""
 
+import os
 from contextlib import ExitStack
 from random import Random
 
@@ -8,6 +9,7 @@ import pytest
 from iotdb_cluster.metagroup.continuous_query import LossCause
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
 
+FIRST = int(os.environ.get("FIRST", "1"))
 SERIES = [f"d{device}.{name}" for device in range(4) for name in "ab"]
 TTL_MS, LATE_MS = 60_000, 20_000
 
@@ -114,12 +116,16 @@ class History:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "nodes"), [(1, 1), (2, 1), (3, 3)])
+@pytest.mark.parametrize(
+    ("seed", "nodes"), [(1, 1), *(pytest.param(*case, marks=pytest.mark.long) for case in ((2, 1), (3, 3)))]
+)
 def test_the_sides_end_equal_or_the_loss_is_listed(seed, nodes):
     History(seed, nodes, steps=50).run()
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(10, 30))
+@pytest.mark.parametrize(
+    "seed", [12, 19, *(pytest.param(100 * FIRST + number, marks=pytest.mark.search) for number in range(18))]
+)
 def test_the_same_holds_for_longer_histories(seed):
     History(seed, nodes=1 if seed % 3 == 0 else 3, steps=120).run()
