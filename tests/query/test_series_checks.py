@@ -8,7 +8,8 @@ import pytest
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.errors import SlotMoving
-from iotdb_cluster.partition.moves import MoveBook, MoveStep
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.partition.moves import MoveStep
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.moves import GroupStep
 from iotdb_cluster.pending import drive
@@ -32,7 +33,7 @@ def test_a_fenced_slot_is_refused_even_if_the_meta_log_is_old() -> None:
     schema = TimeseriesSchema(f"{HERE}.d.s", DataType.INT32)
     slots = HeldSlots([slot_of(HERE)], [HERE].__contains__, lambda: [HERE])
     member: Any = SimpleNamespace(group=7, slots=slots, store=SimpleNamespace(find=lambda path: schema))
-    state = SimpleNamespace(database_of=lambda path: None, moves=MoveBook())
+    state = MetaState()
     node: Any = SimpleNamespace(cluster=Cluster(state))
     clock = MonotonicClock()
 
