@@ -38,9 +38,14 @@ def flush(scene):
     assert all(member.store.covered == member.applied for node in scene.nodes for member in node.node.groups)
 
 
-@pytest.mark.parametrize(
-    "scenario", [pytest.param(each, marks=() if each == QUICK_SCENARIO else pytest.mark.slow) for each in SCENARIOS]
-)
+def marks_of(scenario):
+    """Before each landing, every format is opened from its files, from its log, and in the middle of a move."""
+    if scenario == QUICK_SCENARIO:
+        return ()
+    return pytest.mark.slow if scenario in ("three-log-killed", "four-moving-killed") else pytest.mark.long
+
+
+@pytest.mark.parametrize("scenario", [pytest.param(each, marks=marks_of(each)) for each in SCENARIOS])
 @pytest.mark.parametrize("number", COMMITS)
 def test_a_directory_opens_whole_and_stays_so(number, scenario):
     scene = Opened(f"format{number}-{scenario}")
