@@ -29,14 +29,22 @@ def path(server, new_name):
 
 @pytest.fixture
 def groups_of_requests(monkeypatch):
-    """For each request with blocks: the node that has routed it, and the groups that it had rows for."""
-    found, send = [], Router._send
+    """For each request with blocks: the node that has routed it, and the groups that it had rows for.
 
-    def noted(router, parts, deadline):
-        found.append((router._context.me.identifier, {part.group for part in parts}))
-        return send(router, parts, deadline)
+    A request takes several attempts if a group does not serve the slots of a new database yet.
+    """
+    found, parts_of = [], Router._parts
+    by_request = {}
 
-    monkeypatch.setattr(Router, "_send", noted)
+    async def noted(router, insert):
+        if insert.is_first_attempt:
+            by_request[id(insert)] = set()
+            found.append((router._context.me.identifier, by_request[id(insert)]))
+        parts = await parts_of(router, insert)
+        by_request[id(insert)].update(part.group for part in parts)
+        return parts
+
+    monkeypatch.setattr(Router, "_parts", noted)
     return found
 
 
