@@ -38,9 +38,9 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help analysts run test test-slow test-slow-cases test-seeds lint verify fix sim sim-bugs random-sql test-process interop \
-  deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions test-searches test-shuffled \
-  bench bench-queries bench-history bench-moves bench-peers clean
+.PHONY: help analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
+  test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
+  test-searches test-shuffled bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -96,17 +96,17 @@ run: $(VENV)/.has-demo
 test: $(VENV)/.has-test
 	$(PYTEST) -m "not slow and not process and not long" $(PARALLEL)
 
-# Some tests wait more than they compute. The simulated clusters take what they leave of the processors: the seeds that once
-# found something, and a few more.
-test-slow: $(VENV)/.has-test
-	@$(MAKE) --no-print-directory -j 2 test-slow-cases test-seeds
+test-slow: test-slow-cases test-slow-scenes test-seeds
 
 test-slow-cases: $(VENV)/.has-test
-	$(PYTEST) -m "slow and not process and not long" $(PARALLEL)
+	$(PYTEST) -m "slow and not process and not long" --ignore=tests/sim $(PARALLEL)
 
-# The seeds 12 to 20 reach every world of the simulator. The command fails if they no longer do.
+test-slow-scenes: $(VENV)/.has-test
+	$(PYTEST) -m "slow and not process and not long" tests/sim -n $(WORKERS) --dist worksteal
+
+# The seeds that once found something, and those from 12 to 20. These reach every world of the simulator, or the command fails.
 test-seeds: $(VENV)/.has-test
-	nice -n 19 $(BIN)/python -m tests.sim --short --first 12 --cluster-seeds 9 --group-seeds 400
+	$(BIN)/python -m tests.sim --short --first 12 --cluster-seeds 9 --group-seeds 400
 
 # Scenes share no fixtures, so a worker that is done takes some from the other one.
 test-scenes: $(VENV)/.has-test

@@ -9,11 +9,16 @@ unset PYTHONDONTWRITEBYTECODE
 
 HANG_MINUTES=45
 NAMES=()
-declare -A COMMANDS=()
+declare -A COMMANDS=() NICENESS=()
 
 stage() { # NAME COMMAND...
   NAMES+=("$1")
   COMMANDS[$1]="${*:2}"
+}
+
+beside() { # NAME COMMAND...: runs at the lowest priority, beside the later stages. Its output follows theirs.
+  stage "$@"
+  NICENESS[$1]=19
 }
 
 install_programs() { # PROGRAM=DEBIAN_PACKAGE...; the path of a file may stand for a program.
@@ -51,46 +56,66 @@ require_stages() { # NAME...
 stage_begins() { :; } # NAME
 stage_ended() { :; }  # NAME RESULT SECONDS LOG
 
-# Runs the named stages, or all, and goes on after a failure. A stage without pytest counts as one test.
+declare -A RUNNING=() BEGUN_AT=()
+PASSED=0 FAILED=0 FAILURES=() TIMES=()
+
+start_stage() { # NAME
+  stage_begins "$1"
+  BEGUN_AT[$1]=$EPOCHSECONDS
+  : > "$LOGS/$1"
+  # With a pipe, the stage would also wait for processes that it left behind.
+  timeout --kill-after=30 "${HANG_MINUTES}m" nice -n "${NICENESS[$1]:-0}" bash -c "${COMMANDS[$1]}" < /dev/null > "$LOGS/$1" 2>&1 &
+  RUNNING[$1]=$!
+}
+
+finish_stage() { # NAME: shows its output until it ends. A stage without pytest counts as one test.
+  local name=$1 follower status result seconds good bad ended_at=""
+  # A stage that has ended beside the others did so with its last output.
+  [ -z "${NICENESS[$name]:-}" ] || kill -0 "${RUNNING[$name]}" 2> /dev/null || ended_at=$(stat -c %Y "$LOGS/$name")
+  printf '\n==== %s: %s\n' "$name" "${COMMANDS[$name]}"
+  tail -n +1 -f -s 0.2 --pid="${RUNNING[$name]}" "$LOGS/$name" &
+  follower=$!
+  wait "${RUNNING[$name]}"
+  status=$?
+  unset "RUNNING[$name]"
+  wait "$follower"
+  seconds=$((${ended_at:-$EPOCHSECONDS} - BEGUN_AT[$name]))
+  [ "$status" -eq 124 ] && echo "stopped after $HANG_MINUTES minutes"
+  good=$(tests_in "$LOGS/$name" passed)
+  bad=$(tests_in "$LOGS/$name" 'failed|error')
+  if [ "$status" -eq 0 ]; then
+    result=passed PASSED=$((PASSED + (good > 0 ? good : 1)))
+  else
+    result=FAILED PASSED=$((PASSED + good)) FAILED=$((FAILED + (bad > 0 ? bad : 1))) FAILURES+=("$name")
+  fi
+  TIMES+=("$(printf '%5d s  %-12s %s' "$seconds" "$name" "$result${NICENESS[$name]:+, beside the others}")")
+  stage_ended "$name" "$result" "$seconds" "$LOGS/$name"
+}
+
+# Runs the named stages, or all, and goes on after a failure.
 run_stages() {
-  local name status result begun good bad passed=0 failed=0 failures=() times=()
+  local name unfinished=()
   require_stages "$@"
   [ $# -gt 0 ] || set -- "${NAMES[@]}"
   LOGS="$(mktemp -d)"
   trap 'rm -rf "$LOGS"' EXIT
+  trap 'kill "${RUNNING[@]}" 2> /dev/null; exit 130' INT TERM
 
   for name in "$@"; do
-    printf '\n==== %s: %s\n' "$name" "${COMMANDS[$name]}"
-    stage_begins "$name"
-    begun=$SECONDS
-    : > "$LOGS/$name"
-    # With a pipe, the stage would also wait for processes that it left behind.
-    timeout --kill-after=30 "${HANG_MINUTES}m" bash -c "${COMMANDS[$name]}" < /dev/null > "$LOGS/$name" 2>&1 &
-    local running=$!
-    trap 'kill "$running"; exit 130' INT TERM
-    tail -n +1 -f -s 0.2 --pid="$running" "$LOGS/$name" &
-    wait "$running"
-    status=$?
-    wait
-    [ "$status" -eq 124 ] && echo "stopped after $HANG_MINUTES minutes"
-    good=$(tests_in "$LOGS/$name" passed)
-    bad=$(tests_in "$LOGS/$name" 'failed|error')
-    if [ "$status" -eq 0 ]; then
-      result=passed passed=$((passed + (good > 0 ? good : 1)))
-    else
-      result=FAILED passed=$((passed + good)) failed=$((failed + (bad > 0 ? bad : 1))) failures+=("$name")
-    fi
-    times+=("$(printf '%5d s  %-12s %s' $((SECONDS - begun)) "$name" "$result")")
-    stage_ended "$name" "$result" $((SECONDS - begun)) "$LOGS/$name"
+    start_stage "$name"
+    if [ -n "${NICENESS[$name]:-}" ]; then unfinished+=("$name"); else finish_stage "$name"; fi
+  done
+  for name in "${unfinished[@]}"; do
+    finish_stage "$name"
   done
 
-  for name in "${failures[@]}"; do
+  for name in "${FAILURES[@]}"; do
     printf '\n==== %s failed\n' "$name"
     { grep -E '^(FAILED|ERROR|E  )' "$LOGS/$name" || tail -n 20 "$LOGS/$name"; } | cut -c1-300 | tail -n 40
   done
   printf '\n==== times\n'
-  printf '%s\n' "${times[@]}"
+  printf '%s\n' "${TIMES[@]}"
   printf '%5d s  in all\n' "$SECONDS"
-  echo "$passed passed, $failed failed"
-  [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]
+  echo "$PASSED passed, $FAILED failed"
+  [ "$FAILED" -eq 0 ] && [ "$PASSED" -gt 0 ]
 }

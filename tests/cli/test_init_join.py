@@ -139,6 +139,7 @@ def test_a_node_on_loopback_moves_before_other_machines_join(tmp_path):
         assert_refused("First move it", "10.0.0.2", "10.0.0.3", "--join")
 
 
+@pytest.mark.slow
 def test_a_cluster_names_all_its_members_but_neither_moves_nor_switches_to_tls(tmp_path):
     with cluster_here(tmp_path, 2, password="chosen", cluster_secret=SECRET) as nodes:
         file = tmp_path / "conf" / "iotdb-cluster.yaml"

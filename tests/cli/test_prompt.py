@@ -244,6 +244,7 @@ def test_the_prompt_works_at_a_real_terminal(node: RunningNode, tmp_path: Path) 
     assert "FROM root.farm.field" in (tmp_path / "history").read_text()
 
 
+@pytest.mark.slow
 def test_tab_completes_keywords_paths_and_names(node: RunningNode, tmp_path: Path) -> None:
     with at_a_terminal(node, tmp_path / "history") as terminal:
         terminal.wait_for("sql>")
@@ -255,6 +256,7 @@ def test_tab_completes_keywords_paths_and_names(node: RunningNode, tmp_path: Pat
         terminal.wait_for("1 row in")
 
 
+@pytest.mark.slow
 def test_ctrl_c_cancels_a_running_query_on_the_node_and_keeps_the_prompt(
     node: RunningNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -33,6 +33,7 @@ def test_the_module_says_what_it_is() -> None:
     assert all(getattr(iotdb_cluster, name) is not None for name in iotdb_cluster.__all__)
 
 
+@pytest.mark.slow
 def test_a_node_does_not_load_it() -> None:
     look = "import sys, iotdb_cluster.node.process; print([n for n in sys.modules if n.endswith(('dbapi', 'session'))])"
     done = subprocess.run([sys.executable, "-c", look], capture_output=True, text=True, check=True)

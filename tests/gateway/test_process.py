@@ -37,6 +37,7 @@ def started(node: RunningNode, *options: str) -> Iterator[tuple[subprocess.Popen
         process.wait()
 
 
+@pytest.mark.slow
 def test_sigterm_lets_running_requests_finish(node: RunningNode, database: str) -> None:
     with started(node) as (process, port), closing(socket.create_connection(("127.0.0.1", port), TIMEOUT_S)) as client:
         head = f"POST /write?db={database}&u=root&p=root HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n"

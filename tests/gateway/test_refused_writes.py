@@ -65,6 +65,7 @@ def test_a_collector_is_listed_with_its_own_address(node: RunningNode, session: 
     assert ("127.0.0.2", 2, "line 3: ") == (client, count, cause[:8])
 
 
+@pytest.mark.slow
 def test_users_see_their_own_writes_on_all_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with running(new_nodes(tmp_path, 3)) as nodes, Session([nodes[0].client_address], dialect="current") as root:
 

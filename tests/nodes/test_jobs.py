@@ -111,6 +111,7 @@ def test_a_report_beyond_the_limits_is_refused_with_its_cause(root):
     assert [] == listed(root)
 
 
+@pytest.mark.slow
 def test_a_cluster_of_format_5_lists_no_jobs_and_the_reporter_goes_on(tmp_path, monkeypatch):
     monkeypatch.setattr(introductions, "NEWEST_FORMAT", FORMAT_5)
     with running(new_nodes(tmp_path, 1)) as (old,), Session([old.client_address]) as session:

@@ -1,4 +1,4 @@
-"""The runner of .ci/long, with stages that only note that they ran."""
+"""The runner of .ci/run and .ci/long, with stages that only note that they ran."""
 
 import os
 import re
@@ -124,10 +124,27 @@ def test_an_unknown_stage_is_refused_before_any_runs(clone):
     assert "there is no stage three; there are: install one two seeds" in clone.output
 
 
+@pytest.mark.parametrize("status", [0, 1])
+def test_a_stage_runs_beside_the_later_ones_and_its_result_counts(clone, status):
+    """Each of the two stages waits for the other."""
+    (clone.directory / ".ci" / "long").write_text(f"""
+        source "$(dirname "$0")/stages.sh"
+        beside idle 'nice >> ../ran; until grep -q later ../ran; do sleep 0.1; done; echo its output; exit {status}'
+        stage later 'until [ -s ../ran ]; do sleep 0.1; done; echo later >> ../ran'
+        run_stages "$@"
+    """)
+
+    assert clone.run(status=status) == ["19", "later"]
+
+    assert "\nits output\n" in clone.output
+    assert clone.output.endswith(f"{2 - status} passed, {status} failed\n")
+
+
 @pytest.mark.parametrize("script", ["run", "long"])
 def test_the_real_stages_name_targets_of_the_makefile(script):
     targets = set(re.findall(r"(?m)^([a-z-]+):", (PROJECT / "Makefile").read_text()))
-    named = set(re.findall(r"\bmake ([a-z-]+)", (PROJECT / ".ci" / script).read_text()))
+    calls = re.findall(r"\bmake((?: [a-z-]+)+)", (PROJECT / ".ci" / script).read_text())
+    named = {word for call in calls for word in call.split() if not word.startswith("--")}
 
     assert "test-process" in named
     assert named - targets == set()

@@ -36,6 +36,7 @@ def test_the_same_seed_in_two_processes_is_the_same(seed: int) -> None:
     assert digests[0] == digests[1] != ""
 
 
+@pytest.mark.slow
 def test_seeds_differ() -> None:
     assert run_seed("3").digest != run_seed("4").digest
 

@@ -375,6 +375,7 @@ STORIES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("story", dict.fromkeys(story for story, _ in STORIES))
 def test_a_pipe_keeps_its_promise(story):
     story()
@@ -622,6 +623,7 @@ def test_both_sides_warn_of_a_pipe_whose_sender_has_died():
         (f"WRITE ON {TARGET}.**", "at the centre: .*root.ulm"),
     ],
 )
+@pytest.mark.slow
 def test_a_sender_needs_only_its_own_grants(lacking, message):
     sites = begun()
     at_edge = ("USE_PIPE ON root.**", f"READ ON {SOURCE}.**", f"READ ON {SOURCE}.press.**")
@@ -640,6 +642,7 @@ def test_a_sender_needs_only_its_own_grants(lacking, message):
     assert_equal(sites)
 
 
+@pytest.mark.slow
 def test_new_points_pass_a_long_history_on_a_limited_link():
     sites = TwoSites()
     for device in range(4):

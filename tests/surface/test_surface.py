@@ -12,6 +12,7 @@ import pytest
 from tests.surface.offered import RELEASED, offered, output_of
 
 
+@pytest.mark.slow
 def test_everything_that_was_released_is_still_offered(tmp_path):
     released = set(RELEASED.read_text().splitlines())
     assert released

@@ -19,8 +19,9 @@ from tests.upgrade.releases import COMMITS
 
 __all__ = ["no_garbage_collection"]
 
-QUICK_SCENARIO = "one-files-killed"
-"""`make test` opens this directory of each format, and `make test-slow` all others."""
+QUICK_CASE = 5, "one-files-killed"
+LANDING_SCENARIOS = "one-files-killed", "three-log-killed", "four-moving-killed"
+"""Before each landing, every format is opened from its files, from its log, and in the middle of a move."""
 
 
 @pytest.fixture(autouse=True)
@@ -38,15 +39,12 @@ def flush(scene):
     assert all(member.store.covered == member.applied for node in scene.nodes for member in node.node.groups)
 
 
-def marks_of(scenario):
-    """Before each landing, every format is opened from its files, from its log, and in the middle of a move."""
-    if scenario == QUICK_SCENARIO:
-        return ()
-    return pytest.mark.slow if scenario in ("three-log-killed", "four-moving-killed") else pytest.mark.long
+def case_of(number, scenario):
+    marker = pytest.mark.slow if scenario in LANDING_SCENARIOS else pytest.mark.long
+    return pytest.param(number, scenario, marks=() if (number, scenario) == QUICK_CASE else marker)
 
 
-@pytest.mark.parametrize("scenario", [pytest.param(each, marks=marks_of(each)) for each in SCENARIOS])
-@pytest.mark.parametrize("number", COMMITS)
+@pytest.mark.parametrize(("number", "scenario"), [case_of(number, each) for each in SCENARIOS for number in COMMITS])
 def test_a_directory_opens_whole_and_stays_so(number, scenario):
     scene = Opened(f"format{number}-{scenario}")
     scene.start_all()
@@ -61,6 +59,7 @@ def test_a_directory_opens_whole_and_stays_so(number, scenario):
     assert scene.expected == scene.content(scene.nodes[-1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [number for number in COMMITS if number >= 3])
 def test_a_backup_is_restored_whole(number, tmp_path):
     with tarfile.open(FIXTURES / f"format{number}-backup.tar.xz") as archive:

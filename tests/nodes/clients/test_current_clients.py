@@ -602,6 +602,7 @@ def test_a_client_is_sent_to_the_leader_of_its_device_and_python_is_not(trio, ne
     assert by_port[leader] is trio[redirects.index(None)]
 
 
+@pytest.mark.slow
 def test_each_row_is_sent_to_the_leader_of_its_own_database(trio, new_name):
     groups = [new_name() for _ in range(6)]
     devices = [f"{group}.{name}" for name in "bab" for group in groups]

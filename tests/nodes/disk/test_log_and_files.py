@@ -24,6 +24,7 @@ def test_a_log_of_too_many_bytes_is_flushed_and_forgotten(tmp_path, keep_mb, is_
         assert is_flushed == bool(data_files(node, "root.g")) == (log.snapshot.index > BOOTSTRAP)
 
 
+@pytest.mark.slow
 def test_a_flush_flushes_its_database_on_every_member(trio, new_name):
     database = new_name()
     with logged_in(trio[0]) as session:

@@ -151,6 +151,7 @@ def test_a_failed_read_leaves_the_node_as_it_was(node, data, session, database, 
     assert (7_000, 7) == read(node, f"{database}.d.a", DataType.INT64)[-1]
 
 
+@pytest.mark.slow
 def test_forgotten_readers_and_files_are_released_without_another_call(tmp_path):
     with one_node(tmp_path, snapshot_timeout_ms=2_000, reader_idle_ms=2_000) as node, logged_in(node) as session:
         session.insert("root.a.d", 1, s="1")

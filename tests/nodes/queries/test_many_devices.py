@@ -74,6 +74,7 @@ def newest(cells):
     return {key: cells[key] for key in times.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page_cells", [40, 1 << 20])
 def test_a_scan_has_each_row_once(sessions, fleet, page_cells, monkeypatch):
     monkeypatch.setattr(device_scans, "PAGE_CELLS", page_cells)
@@ -185,6 +186,7 @@ def answers(trio, statements):
     return found
 
 
+@pytest.mark.slow
 def test_align_by_device_has_the_same_rows_with_scans(trio, fleet, monkeypatch):
     statements = [
         "SELECT * FROM {} ALIGN BY DEVICE",
@@ -204,6 +206,7 @@ def test_align_by_device_has_the_same_rows_with_scans(trio, fleet, monkeypatch):
     assert answers(trio, statements) == in_one_batch == in_small_batches
 
 
+@pytest.mark.slow
 def test_select_last_has_the_same_rows_by_column(trio, fleet, monkeypatch):
     statements = [
         "SELECT LAST * FROM {}",

@@ -91,6 +91,7 @@ def differences_at(node):
     return {name: differences for name, differences in found.items() if differences}
 
 
+@pytest.mark.slow
 def test_one_node_answers_as_the_original_does_or_better(tmp_path):
     with one_node(tmp_path) as node:
         assert {} == differences_at(node)

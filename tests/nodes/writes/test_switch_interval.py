@@ -3,6 +3,8 @@
 import sys
 import threading
 
+import pytest
+
 from bench import writers
 from iotdb_cluster import switch_interval
 from iotdb_cluster.client.session import Session
@@ -24,6 +26,7 @@ def test_the_interval_is_short_until_the_last_query_has_ended(monkeypatch):
     assert [SHORT_INTERVAL_S, USUAL_INTERVAL_S] == intervals[threading.get_ident()]
 
 
+@pytest.mark.slow
 def test_only_calls_that_are_no_writes_shorten_the_interval(tmp_path, monkeypatch):
     begin, is_short = Service.begin, {}
 

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.sim.group.run import GroupRun
 
 
@@ -14,6 +16,7 @@ def test_a_batch_has_work_and_faults_enough_to_say_something() -> None:
     assert sum(outcome.terms for outcome in outcomes) > 30
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_trace_in_two_processes() -> None:
     """Order of sets and dicts depends on the hash seed of the process; nothing here may."""
     code = "from tests.sim.group.run import GroupRun; print([GroupRun(s).run().trace_hash for s in range(6)])"
