@@ -2,6 +2,7 @@
 
 import getpass
 import shutil
+import signal
 import socket
 import subprocess
 import threading
@@ -45,6 +46,13 @@ class Mosquitto:
         assert self.process.poll() is None, (self.directory / "output.txt").read_text()
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+    def save(self):
+        """Return when the sessions and their messages are in the broker's file."""
+        file = self.directory / "mosquitto.db"
+        file.unlink(missing_ok=True)
+        self.process.send_signal(signal.SIGUSR1)
+        wait_for(file.exists, "Mosquitto has saved its sessions")
 
     def stop(self):
         self.process.terminate()

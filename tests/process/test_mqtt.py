@@ -82,26 +82,18 @@ def test_a_dry_run_needs_no_cluster_and_ends_cleanly(tmp_path):
         assert 0 == command.process.wait()
 
 
-def publish_until(stop, mosquitto):
-    """Returns the number of messages, all of which the broker has saved."""
-    acknowledged, reconnected = threading.Semaphore(0), threading.Event()
-
-    def publish(number):
-        payload = json.dumps({"ts": T + number, "v": number, "s": f"s{number}"})
-        client.publish(f"hall/d{number % DEVICES}", payload, qos=1)
-        assert acknowledged.acquire(timeout=60)
-
+def publish_until(stop, pause, mosquitto):
+    """Returns the number of messages. The broker has acknowledged all earlier ones while somebody holds `pause`."""
+    acknowledged = threading.Semaphore(0)
     with mosquitto.publisher() as client:
         client.on_publish = lambda *_: acknowledged.release()
-        client.on_connect = lambda *_: reconnected.set()
         for number in itertools.count():
-            if stop.is_set():
+            if stop.wait(0.001):
                 return number
-            publish(number)
-            # Mosquitto acknowledges a message just before it saves it, so a kill can take the last one.
-            if reconnected.is_set():
-                reconnected.clear()
-                publish(number - 1)
+            payload = json.dumps({"ts": T + number, "v": number, "s": f"s{number}"})
+            with pause:
+                client.publish(f"hall/d{number % DEVICES}", payload, qos=1)
+                assert acknowledged.acquire(timeout=60)
 
 
 @pytest.mark.long
@@ -109,9 +101,7 @@ def publish_until(stop, mosquitto):
 def test_no_point_is_lost_when_the_subscriber_the_broker_and_a_leader_are_killed(cluster, tmp_path, protocol):
     addresses = [(node.ip, node.client_port) for node in cluster.nodes]
     options = ["--node", ",".join(f"{ip}:{port}" for ip, port in addresses), "--broker-protocol", protocol]
-    # By default, Mosquitto itself loses up to 30 minutes of acknowledged messages when it is killed.
-    durable = ["allow_anonymous true", "autosave_interval 1", "autosave_on_changes true"]
-    stop = threading.Event()
+    stop, pause = threading.Event(), threading.Lock()
 
     def stored():
         return sum(sum(row) for row in session.query("SELECT count(v) FROM root.plant.hall.*"))
@@ -122,17 +112,24 @@ def test_no_point_is_lost_when_the_subscriber_the_broker_and_a_leader_are_killed
 
     with (
         Session(addresses, dialect="current") as session,
-        Mosquitto(tmp_path / "broker", *free_ports(1), *durable) as mosquitto,
+        Mosquitto(tmp_path / "broker", *free_ports(1)) as mosquitto,
         Command(tmp_path, mosquitto.url, "--topic", "hall/#", *options).running() as command,
         ThreadPoolExecutor(8) as threads,
     ):
         session.execute("CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM=3")
-        publishing = threads.submit(publish_until, stop, mosquitto)
+        publishing = threads.submit(publish_until, stop, pause, mosquitto)
         try:
-            for victim in (command, mosquitto, command, mosquitto):
+            for _ in range(2):
                 wait_for_progress()
-                victim.kill()
-                victim.start()
+                command.kill()
+                command.start()
+                wait_for_progress()
+                # Mosquitto itself loses what it has not saved. Even with `autosave_on_changes`, it does not save a
+                # message that it passes to a connected subscriber at once.
+                with pause:
+                    mosquitto.save()
+                    mosquitto.kill()
+                mosquitto.start()
             wait_for_progress()
             cluster.kill(leader_of_most(cluster))
             command.kill()
