@@ -7,13 +7,12 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import psutil
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.cli.local.single_node import DIRECTORY, SETTINGS
-from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
+from iotdb_cluster.cli.local.stop_node import has_exited, running_pid, stop_node
 from iotdb_cluster.node.config_text import as_yaml
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
 
@@ -119,8 +118,4 @@ def wait_for(condition: Callable[[], object], what: str, timeout_s: float = 180.
 
 
 def is_alive(pid: int) -> bool:
-    """True while the process runs; one that has ended stays a zombie where nothing asks for its exit status."""
-    try:
-        return psutil.Process(pid).status() != psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return False
+    return not has_exited(pid)

@@ -27,7 +27,7 @@ def stop_node(confs: Sequence[Path]) -> str:
         raise CommandRefused(f"{directory}: the node is still starting, or is another user's; try again, or use sudo")
     os.kill(pid, signal.SIGTERM)
     ends_at_s = time.monotonic() + STOP_TIMEOUT_S
-    while not _has_exited(pid):
+    while not has_exited(pid):
         if time.monotonic() > ends_at_s:
             raise CommandRefused(
                 f"process {pid} has not exited after {STOP_TIMEOUT_S:.0f} s; 'kill -KILL {pid}' loses no data"
@@ -51,9 +51,13 @@ def running_pid(directory: Path) -> int | None:
     return None
 
 
-def _has_exited(pid: int) -> bool:
-    """True for a zombie, too: a container without an init process never reaps it."""
+def has_exited(pid: int) -> bool:
+    """True for a zombie, too: a container without an init process never reaps it.
+
+    A process is a zombie as soon as its first thread has ended. But it holds its lock and ports until the last one has.
+    """
     try:
-        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] in (b"Z", b"X")
+        state = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0]
+        return state in (b"Z", b"X") and len(os.listdir(f"/proc/{pid}/task")) <= 1
     except (FileNotFoundError, ProcessLookupError):
         return True
