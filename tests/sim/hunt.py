@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.sim.bugs.cluster.bugs import BUGS as CLUSTER_BUGS
+from tests.sim.bugs.cluster.bugs import SNAPSHOT_BUG
 from tests.sim.bugs.cluster.handover_bugs import BUGS as HANDOVER_BUGS
 from tests.sim.bugs.cluster.joining_bugs import BUGS as JOINING_BUGS
 from tests.sim.bugs.cluster.move_bugs import BLOCK_BUG, DISCARD_BUG, RESTART_BUG
@@ -24,6 +25,7 @@ from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.install_scene import fault_of_discards, fault_of_restarts
 from tests.sim.cluster.moving_scene import fault_of_blocks
 from tests.sim.cluster.old_copy_scene import fault_of_lost_writes
+from tests.sim.cluster.snapshot_scene import fault_of_snapshot_deletions
 from tests.sim.cluster.spread_scene import fault_of_old_tables
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.world import run_seed
@@ -109,6 +111,7 @@ def all_hunts() -> Iterator[partial[Hunt]]:
     for bug, fault_of_seed in READ_BUGS:
         yield partial(hunt, bug, fault_of_seed)
     yield partial(hunt, BLOCK_BUG, fault_of_blocks)
+    yield partial(hunt, SNAPSHOT_BUG, fault_of_snapshot_deletions)
     yield partial(hunt, RESTART_BUG, fault_of_restarts)
     yield partial(hunt, DISCARD_BUG, fault_of_discards)
     for bug in JOINING_BUGS:

@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.timeseries.parquet.format import FileForm
+from tests.sim.cluster.snapshot_scene import fault_of_snapshot_deletions
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow
@@ -51,3 +52,7 @@ def test_the_files_of_kinds_answer_windows_after_a_snapshot_a_split_and_a_restar
     scene.restart_all()
     scene.settle()
     check_sums()
+
+
+def test_a_snapshot_carries_the_deletions_that_its_files_do_not_reflect():
+    assert fault_of_snapshot_deletions(0) is None

@@ -280,14 +280,18 @@ def flush_forgets_the_deletions(original: Any) -> Any:
     return work
 
 
-@bug(StoreSnapshot, "encode", budget=120)
-def snapshot_forgets_the_deletions(original: Any) -> Any:
+def _snapshot_forgets_the_deletions() -> Bug:
     """A follower that is brought up by a snapshot shows what was deleted."""
+    original = StoreSnapshot.encode
 
     def encode(self: StoreSnapshot) -> bytes:
         return original(replace(self, manifest=replace(self.manifest, deletions=())))
 
-    return encode
+    return Bug("snapshot_forgets_the_deletions", StoreSnapshot, "encode", encode, budget=1)
+
+
+SNAPSHOT_BUG = _snapshot_forgets_the_deletions()
+"""To be found by a scene. Seeds have so few points that later writes and compactions nearly always hide it."""
 
 
 @bug(GroupStore, "_keep_needed_deletions", budget=40)
