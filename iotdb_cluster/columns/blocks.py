@@ -134,6 +134,19 @@ class DeviceRows:
         ends = np.minimum(self.ends[first : last + 1], high) - np.int32(low)
         return DeviceRows(self.devices[first : last + 1], ends, self.times[low:high], _sliced(self.columns, low, high))
 
+    def of_devices(self, first: int, end: int) -> "DeviceRows":
+        """The rows of the devices at these positions, at least one.
+
+        `NumberArrays` stay such, and are copied. For a few rows, an array for each column would cost more than that.
+        """
+        low, high = self.bounds(first)[0], self.ends.item(end - 1)
+        if type(self.columns) is not NumberArrays:
+            return self.slice(low, high)
+        source = self.columns.source
+        columns = NumberArrays(NumberColumns(source.heads, table_of(source)[:, low:high].tobytes()))
+        # A view of the times would keep the whole entry in memory, beside the copies of its values.
+        return DeviceRows(self.devices[first:end], self.ends[first:end] - low, self.times[low:high].copy(), columns)
+
     def with_values(self) -> "DeviceRows":
         """Drop rows without any value, and columns without any value."""
         rows, own = self.where(self.has_value()), self.columns

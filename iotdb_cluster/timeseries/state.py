@@ -392,14 +392,11 @@ class StoreState:
 
     def _by_database(self, rows: DeviceRows) -> list[tuple[Database, DeviceRows]]:
         """Divide rows whose devices all exist."""
-        first = self.schema.devices[rows.devices[0]].database
-        if are_inside(rows.devices, first):
-            return [(self.databases[first], rows)]
+        database = self.schema.devices[rows.devices[0]].database
+        if are_inside(rows.devices, database):
+            return [(self.databases[database], rows)]
         runs = database_runs(rows.devices, lambda device: self.schema.devices[device].database)
-        return [
-            (self.databases[path or ""], rows.slice(rows.bounds(low)[0], rows.bounds(high - 1)[1]))
-            for path, low, high in runs
-        ]
+        return [(self.databases[path or ""], rows.of_devices(first, end)) for path, first, end in runs]
 
     def _add_rows(self, database: Database, rows: DeviceRows) -> None:
         self.applied_points += rows.points

@@ -240,6 +240,19 @@ def test_blocks_of_numbers_are_joined_like_any_others(keys: list[list[tuple[str,
             assert block_of(plain.rows(low, high)) == block_of(as_table.rows(low, high))
 
 
+def test_some_devices_of_a_block_of_numbers_keep_their_rows_and_free_the_entry() -> None:
+    sent = [(f"root.{name}.d", time, {("x", D): time / 2, ("y", L): -time}) for time, name in enumerate("abbcccd")]
+    plain = device_rows(sent)
+    decoded = rows_of(decode_plan(encode_plan(BlockPlan("root", block_of(plain)))).block)
+    for first, end in itertools.combinations(range(len(plain.devices) + 1), 2):
+        expected = device_rows([row for row in sent if row[0] in plain.devices[first:end]])
+        part = decoded.of_devices(first, end)
+        assert block_of(expected) == block_of(part) == block_of(plain.of_devices(first, end))
+        assert isinstance(part.columns, NumberArrays)
+        for own, of_entry in ((part.times, decoded.times), (part.ends, decoded.ends)):
+            assert not np.shares_memory(own, of_entry)
+
+
 @given(found=PARTS.filter(bool), database=st.sampled_from(["root", "root.sg"]), copied=st.sets(st.integers(0, 4)))
 def test_blocks_that_are_copied_as_they_came_give_the_bytes_of_encoded_ones(found, database, copied) -> None:
     blocks = [block_of(device_rows(each)) for each in found]
