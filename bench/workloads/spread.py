@@ -22,43 +22,52 @@ from iotdb_cluster.client.session import Session
 
 REPLICAS, GROWN = 3, 6
 CLIENTS, REQUESTS, ROUNDS, WARM_UP = 24, 1_200, 2, 2
-TABLE_SIZE = 24
-IDLE_SPANS, IDLE_SPAN_S = 3, 1.0
+TABLE_LOAD = 4_800
+"""In thousands of rows. Tables are so cheap that the last flush would decide the figure of a shorter load."""
+IDLE_S = 4.0
 CHANGE_TIMEOUT_S, PAUSE_S = 1_200, 0.1
 
 
 class _Case(NamedTuple):
-    """A kind of client. A request has `size` times 1,000 rows."""
+    """A kind of client. A request has `size` times 1,000 rows, and all requests have `load` times 1,000."""
 
-    name: str
     writer: Callable[..., Iterator[None]]
     clients: int = CLIENTS
     size: int = 1
+    load: int = REQUESTS
     has_group_for_each_node: bool = False
 
     def requests_of_each(self, run: Run, rounds: int = 1) -> int:
         """How many requests each client sends in a round."""
-        return max(1, run.scaled(REQUESTS) // (self.clients * self.size * rounds))
+        return max(1, run.scaled(self.load) // (self.clients * self.size * rounds))
 
 
-def _direct_tables(port: int, database: str, *, begin_ms: int) -> Iterator[None]:
-    """`Session.insert_table` with `direct=True`. A table has some rows of each device, as a piece of an import has."""
-    random, rows = np.random.default_rng(begin_ms), TABLE_SIZE * writers.ROWS
-    devices = pa.array([f"d{row % writers.FLEET}" for row in range(rows)]).dictionary_encode()
+def _direct_tables(port: int, database: str, *, begin_ms: int, rows: int) -> Iterator[None]:
+    """`Session.insert_table` with `direct=True`. The devices take turns, as in the pieces of an import."""
+    random, names = np.random.default_rng(begin_ms), pa.array([f"d{number}" for number in range(writers.FLEET)])
+    places = np.arange(rows)
     with Session([(writers.LOOPBACK, port)], direct=True, timeout_ms=TIMEOUT_MS) as session:
-        for time_ms in itertools.count(begin_ms, writers.STEP_MS):
+        for number in itertools.count():
+            devices = pa.DictionaryArray.from_arrays((number * rows + places) % writers.FLEET, names)
+            times = begin_ms + number * writers.STEP_MS + places // writers.FLEET
             values = dict(zip(writers.NAMES, random.normal(20, 5, (writers.FIELDS, rows)), strict=True))
-            table = pa.table({"device": devices, "time": time_ms + np.arange(rows) // writers.FLEET, **values})
-            session.insert_table(table, prefix=f"root.{database}")
+            session.insert_table(pa.table({"device": devices, "time": times, **values}), prefix=f"root.{database}")
             yield
 
 
-_RECORDS = _Case("1,000 devices a request", writers.records)
-_CASES = (
-    _Case("tablets", partial(writers.tablets, is_current=True, devices=writers.FLEET)),
-    _RECORDS,
-    _Case("large tables with `direct=True`", _direct_tables, 2, TABLE_SIZE, has_group_for_each_node=True),
-)
+def _tables_of(size: int) -> _Case:
+    writer = partial(_direct_tables, rows=size * writers.ROWS)
+    return _Case(writer, clients=2, size=size, load=TABLE_LOAD, has_group_for_each_node=True)
+
+
+_RECORDS = _Case(writers.records)
+_CASES: Mapping[str, Callable[[int], _Case]] = {
+    "tablets": lambda nodes: _Case(partial(writers.tablets, is_current=True, devices=writers.FLEET)),
+    "1,000 devices a request": lambda nodes: _RECORDS,
+    "tables of 1,000 rows a group": _tables_of,
+    "tables of 24,000 rows": lambda nodes: _tables_of(24),
+}
+"""The clients for a cluster of so many nodes."""
 
 
 def scaling(run: Run) -> None:
@@ -66,20 +75,21 @@ def scaling(run: Run) -> None:
     # The clusters take turns, and only one runs at a time. The heartbeats of all would overload a small machine.
     for cluster in run.clusters:
         cluster.stop()
-    for case in _CASES:
-        if run.only not in case.name:
+    for name, case_for in _CASES.items():
+        if run.only not in name:
             continue
-        each_count = case.requests_of_each(run, ROUNDS)
-        thousands = case.clients * case.size * ROUNDS * each_count
         used_s = {cluster: np.zeros(len(cluster.local.nodes)) for cluster in run.clusters}
         work_s = {cluster: used.copy() for cluster, used in used_s.items()}
         for _, cluster in itertools.product(range(ROUNDS), run.clusters):
+            case = case_for(len(cluster.local.nodes))
+            each_count = case.requests_of_each(run, ROUNDS)
+            thousands = case.clients * case.size * ROUNDS * each_count
             used, idle = _round(cluster, case, each_count)
             # Each round has new nodes in new places, so they are matched by their load.
             used_s[cluster] += np.sort(used) / thousands
             work_s[cluster] += np.sort(used - idle) / thousands
-        _add_busiest(run, case.name, used_s)
-        _add_busiest(run, f"{case.name}, without idle time", work_s)
+        _add_busiest(run, name, used_s)
+        _add_busiest(run, f"{name}, without idle time", work_s)
 
 
 def _round(cluster: Cluster, case: _Case, each_count: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
@@ -89,24 +99,22 @@ def _round(cluster: Cluster, case: _Case, each_count: int) -> tuple[NDArray[np.f
     for more than they would there.
     """
     clients = _connect(cluster, case, each_count)
+    # After the load, compactions would count as idle time.
+    idle_shares = _idle_shares(cluster)
     begun_s = time.monotonic()
     used_s = _load(cluster, clients, each_count)
     took_s = time.monotonic() - begun_s
     del clients  # Their sessions log out while the nodes still run.
     _check_rows(cluster, case, each_count)
-    idle_s = took_s * _idle_shares(cluster)
     cluster.stop()
-    return used_s, idle_s
+    return used_s, took_s * idle_shares
 
 
 def _idle_shares(cluster: Cluster) -> NDArray[np.float64]:
-    """The share of a core that each node uses without requests. The least of some spans leaves compactions out."""
-    used_s = [cluster.cpu_s_by_node()]
-    for _ in range(IDLE_SPANS):
-        time.sleep(IDLE_SPAN_S)
-        used_s.append(cluster.cpu_s_by_node())
-    shares: NDArray[np.float64] = np.diff(used_s, axis=0).min(axis=0) / IDLE_SPAN_S
-    return shares
+    """The share of a core that each node uses without requests."""
+    before_s = cluster.cpu_s_by_node()
+    time.sleep(IDLE_S)
+    return (np.array(cluster.cpu_s_by_node()) - before_s) / IDLE_S
 
 
 def _add_busiest(run: Run, name: str, used_s: Mapping[Cluster, NDArray[np.float64]]) -> None:
