@@ -1,10 +1,7 @@
 """What a store answers about its series, when it wants to be flushed, and what its deletions and compactions leave."""
 
-import gc
-import sys
 import threading
 import weakref
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -36,7 +33,7 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, TimeseriesSchema
-from tests.counting import calls_in
+from tests.counting import calls_in, lines_in
 from tests.timeseries.content_hash import content_hash
 from tests.timeseries.timeseries_disk import MemoryDisk
 from tests.timeseries.timeseries_model import create, read_all, tablet
@@ -589,27 +586,6 @@ def test_equal_logs_are_equal_content_however_they_were_flushed(bench_over: Any)
     assert content_hash(one.store) != content_hash(other.store)
 
 
-def lines_run(action: Callable[[], object]) -> int:
-    """How many lines of Python an action runs, those in loops once for each round: its cost on any machine."""
-    count = 0
-
-    def trace(_: Any, event: str, __: Any) -> Any:
-        nonlocal count
-        count += event == "line"
-        return trace
-
-    before = sys.gettrace()
-    gc.collect()
-    gc.disable()  # what it would run now and then is no cost of the action
-    sys.settrace(trace)
-    try:
-        action()
-    finally:
-        sys.settrace(before)
-        gc.enable()
-    return count
-
-
 def test_what_a_series_costs_to_read_does_not_grow_with_the_series_of_its_device(bench_over: Any) -> None:
     """All of a device with thousands of series were read in the square of their number while rows were in memory."""
     costs: dict[int, list[int]] = {4: [], 400: []}
@@ -620,8 +596,8 @@ def test_what_a_series_costs_to_read_does_not_grow_with_the_series_of_its_device
         for shape in (names, names[1:]):  # rows of one shape, then of two
             bench.write(*[InsertPlan(time, "root.sg.d", shape, ("1",) * len(shape)) for time in range(3)])
             assert [(time, 1) for time in range(3)] == read_all(bench.store, "root.sg.d.s2")
-            cost.append(lines_run(partial(read_all, bench.store, "root.sg.d.s2")))
-            cost.append(lines_run(partial(bench.store.last_point, "root.sg.d.s2", I, 0, 2)))
+            cost.append(lines_in(partial(read_all, bench.store, "root.sg.d.s2")))
+            cost.append(lines_in(partial(bench.store.last_point, "root.sg.d.s2", I, 0, 2)))
     assert costs[4] == costs[400]
 
 
@@ -658,7 +634,7 @@ def test_a_file_is_opened_once_however_many_of_its_series_are_read(
         assert all(1 == bench.store.value_at(f"root.sg.d.{name}", 1) for name in names)
         assert 1 == disk.views
         assert len(reads) <= 2 + count // 10, "columns of few rows are decoded together"
-        costs[count] = lines_run(partial(read_all, bench.store, "root.sg.d.s3"))
+        costs[count] = lines_in(partial(read_all, bench.store, "root.sg.d.s3"))
     assert costs[4] == costs[400]
 
 

@@ -1,12 +1,12 @@
 """Counts the bytecodes that the product's own modules execute in the simulator."""
 
-import gc
 import sys
 from collections import Counter
 from collections.abc import Callable
 from types import FrameType
 
 from iotdb_cluster.node.cluster_node import ClusterNode
+from tests.counting import without_garbage_collection
 from tests.sim.cluster import calls, peers, scheduler
 
 PRODUCT = "iotdb_cluster."
@@ -33,14 +33,12 @@ def bytecodes_in(work: Callable[[], object]) -> Counter[str]:
         return on_step
 
     before = sys.gettrace()
-    # A collection could run the finalizers of earlier work.
-    gc.disable()
-    sys.settrace(on_call)
-    try:
-        work()
-    finally:
-        sys.settrace(before)
-        gc.enable()
+    with without_garbage_collection():
+        sys.settrace(on_call)
+        try:
+            work()
+        finally:
+            sys.settrace(before)
     return counts
 
 
