@@ -22,7 +22,7 @@ COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "036e7504
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
 The fixtures of format 5 were written by 77369cbc, shortly before that release.
-Format 6 is not released yet. Its commit is the one that wrote its fixtures.
+The commit of format 6 is the one that wrote its fixtures. Replace it with that of 0.5.0 when format 7 begins.
 """
 
 RELEASE_0_3_0 = "1738ebf3"
