@@ -41,7 +41,8 @@ def node(tmp_path_factory):
 
 @pytest.fixture
 def db(node):
-    with Session([node.client_address], time_zone="UTC", dialect="current") as session:
+    # CREATE CQ checks every target. For 130,000, the default timeout would be a limit on the speed of the machine.
+    with Session([node.client_address], time_zone="UTC", dialect="current", timeout_ms=240_000) as session:
         yield session
         names = [row[0] for row in rows(session, "SHOW CQS")]
         with RUN:
