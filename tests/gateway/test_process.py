@@ -10,8 +10,10 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from tests.certificates import issued
+from tests.foreign_certificates import certify, write_certificates, write_key
 from tests.gateway.rig import TIMEOUT_S
 from tests.nodes.rig import RunningNode, free_ports, wait_for
 
@@ -51,13 +53,12 @@ def test_sigterm_lets_running_requests_finish(node: RunningNode, database: str) 
 
 
 def test_https(node: RunningNode, tmp_path: Path) -> None:
-    cert, key = tmp_path / "cert.pem", tmp_path / "key.pem"
-    request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"]
-    names = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]
-    subprocess.run([*request, "-keyout", key, "-out", cert, *names], check=True, capture_output=True)
+    self_signed = certify("localhost", x509.SubjectAlternativeName([x509.DNSName("localhost")]))
+    cert = write_certificates(tmp_path / "cert.pem", self_signed)
+    key = write_key(tmp_path / "key.pem", self_signed)
     trusting = ssl.create_default_context(cafile=cert)
     with (
-        started(node, "--tls-cert", str(cert), "--tls-key", str(key)) as (_, port),
+        started(node, "--tls-cert", cert, "--tls-key", key) as (_, port),
         socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as plain,
         trusting.wrap_socket(plain, server_hostname="localhost") as client,
     ):

@@ -1,14 +1,15 @@
 """A node with TLS: its own certificate, those of its callers, and our clients."""
 
 import os
-import subprocess
 from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
 from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 import iotdb_cluster
 from iotdb_cluster import Session
@@ -22,9 +23,11 @@ from iotdb_cluster.rpc.handshake import Greeting
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from tests.certificates import as_settings, days_left, issued
+from tests.foreign_certificates import certify, rsa_key, write_certificates, write_key
 from tests.nodes.rig import ALONE, IP, new_nodes, running
 
 FILES = ("ca.pem", "node.pem", "node.key")
+NODE_ADDRESS = x509.SubjectAlternativeName([x509.IPAddress(ip_address(IP))])
 
 
 @pytest.fixture(scope="module")
@@ -136,19 +139,13 @@ def test_the_days_left_are_those_of_the_certificate_that_expires_first(tmp_path,
 def test_the_days_left_are_those_of_the_first_certificate_in_the_chain_that_expires(
     tmp_path, root_days, plant_days, days
 ):
-    leaf = f"-addext subjectAltName=IP:{IP} -addext basicConstraints=CA:FALSE"
-    for name, more in (
-        ("unused", "-days 1"),
-        ("root", f"-days {root_days}"),
-        ("plant", f"-days {plant_days} -CA root.pem -CAkey root.key"),
-        ("node", f"-days 90 -CA plant.pem -CAkey plant.key {leaf}"),
-    ):
-        key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
-        line = f"openssl req -x509 {key} -subj /CN={name} -out {name}.pem {more}"
-        subprocess.run(line.split(), cwd=tmp_path, check=True, capture_output=True)
-    for file, names in (("trusted", ("unused", "root")), ("chain", ("node", "plant"))):
-        (tmp_path / file).write_text("".join((tmp_path / f"{name}.pem").read_text() for name in names))
-    ca, cert, key = (str(tmp_path / name) for name in ("trusted", "chain", "node.key"))
+    unused = certify("unused", days=1)
+    root = certify("root", days=root_days)
+    plant = certify("plant", days=plant_days, issuer=root)
+    leaf = certify("node", NODE_ADDRESS, days=90, issuer=plant, is_authority=False)
+    ca = write_certificates(tmp_path / "trusted", unused, root)
+    cert = write_certificates(tmp_path / "chain", leaf, plant)
+    key = write_key(tmp_path / "node.key", leaf)
     assert days == days_left(node_certificates(Settings(tls_ca=ca, tls_cert=cert, tls_key=key, client_tls="require")))
     (of_http,) = expiry_meter(None, Settings(http_tls_cert=cert, http_tls_key=key))()
     assert min(plant_days, 90) == round(of_http.value)
@@ -177,25 +174,22 @@ def test_the_key_of_a_new_authority_is_synced_with_its_directories(tmp_path, mon
 
 def test_the_certificates_of_a_company(tmp_path):
     """RSA keys, and an authority below the root."""
+    only_for_servers = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
+    root = certify("root", days=9, key=rsa_key())
+    plant = certify("plant", days=9, key=rsa_key(), issuer=root)
+    leaf = certify("node", NODE_ADDRESS, only_for_servers, days=9, key=rsa_key(), issuer=plant, is_authority=False)
 
-    def openssl(line):
-        subprocess.run(["openssl", *line.split()], cwd=tmp_path, check=True, capture_output=True)
+    def settings(trusted, passphrase=None, **modes):
+        return Settings(
+            tls_ca=write_certificates(tmp_path / "trusted", trusted),
+            tls_cert=write_certificates(tmp_path / "chain", leaf, plant),
+            tls_key=write_key(tmp_path / "node.key", leaf, passphrase),
+            **modes,
+        )
 
-    def settings(ca, key="node.key", **modes):
-        return Settings(tls_ca=f"{tmp_path}/{ca}", tls_cert=f"{tmp_path}/chain", tls_key=f"{tmp_path}/{key}", **modes)
-
-    leaf = f"-addext subjectAltName=IP:{IP} -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth"
-    for name, more in (
-        ("root", ""),
-        ("plant", "-CA root.pem -CAkey root.key"),
-        ("node", f"-CA plant.pem -CAkey plant.key {leaf}"),
-    ):
-        openssl(f"req -x509 -newkey rsa:2048 -nodes -days 9 -subj /CN={name} -keyout {name}.key -out {name}.pem {more}")
-    (tmp_path / "chain").write_text((tmp_path / "node.pem").read_text() + (tmp_path / "plant.pem").read_text())
-    for ca in ("root.pem", "plant.pem"):
-        assert 9 == days_left(node_certificates(settings(ca, client_tls="require")))
+    for trusted in (root, plant):
+        assert 9 == days_left(node_certificates(settings(trusted, client_tls="require")))
     with pytest.raises(StartRefused, match="clientAuth"):
-        node_certificates(settings("root.pem", peer_tls="require"))
-    openssl("pkey -in node.key -aes256 -passout pass:secret -out locked.key")
+        node_certificates(settings(root, peer_tls="require"))
     with pytest.raises(StartRefused, match="has a passphrase"):
-        node_certificates(settings("root.pem", "locked.key", client_tls="require"))
+        node_certificates(settings(root, b"secret", client_tls="require"))
