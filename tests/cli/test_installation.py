@@ -1,6 +1,7 @@
 """The systemd units, `install` and `init --install`, below a directory that stands for `/`."""
 
 import re
+import shlex
 import shutil
 import stat
 import subprocess
@@ -41,7 +42,8 @@ def test_init_writes_all_units_for_this_python(tmp_path):
     run("init", "--systemd")
     assert set(UNITS) == {file.name for file in tmp_path.glob("iotdb-*")}
     unit = (tmp_path / "iotdb-cluster.service").read_text()
-    assert f"ExecStart={sys.executable} -m iotdb_cluster -s -c /etc/iotdb-cluster\n" in unit
+    command = re.search(r"(?m)^ExecStart=(.*)", unit)[1].replace("%%", "%")
+    assert [sys.executable, "-m", "iotdb_cluster", "-s", "-c", "/etc/iotdb-cluster"] == shlex.split(command)
     assert "StateDirectory=iotdb-cluster\n" in unit
     assert "/var/lib/iotdb-cluster" == load(tmp_path / "conf").settings.data_dir
     assert [] == [name for name in UNITS if re.search("@[A-Z]+@", (tmp_path / name).read_text())]
@@ -54,15 +56,20 @@ def test_the_units_of_the_package_outlast_its_releases(monkeypatch):
     assert not Path("machine/etc/systemd").exists()
 
 
+@pytest.mark.process
 @needs_systemd
-def test_systemd_accepts_the_units(tmp_path):
-    write_units(tmp_path)
+@pytest.mark.parametrize("name_of_python", ["python", "python with a space"])
+def test_systemd_accepts_the_units(tmp_path, name_of_python):
+    python = tmp_path / name_of_python
+    python.symlink_to(sys.executable)
+    write_units(tmp_path, python)
     command = ["systemd-analyze", "verify", *(tmp_path / name for name in UNITS)]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     # It also speaks of units of the machine itself.
     assert [] == [line for line in done.stderr.splitlines() if "iotdb" in line]
 
 
+@pytest.mark.process
 @needs_systemd
 @pytest.mark.parametrize("name", SERVICES)
 def test_the_units_are_hardened(tmp_path, name):
