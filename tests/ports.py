@@ -25,7 +25,15 @@ _numbers = itertools.count()
 
 
 def _lock_file(name: str) -> int:
-    return os.open(Path(tempfile.gettempdir(), f"iotdb-cluster-tests-{name}.lock"), os.O_CREAT | os.O_RDONLY, 0o644)
+    """Open a file that all users of the machine share."""
+    path = Path(tempfile.gettempdir(), f"iotdb-cluster-tests-{name}.lock")
+    try:
+        file = os.open(path, os.O_CREAT | os.O_EXCL | os.O_RDONLY, 0o644)
+    except FileExistsError:
+        # With fs.protected_regular, Linux refuses O_CREAT for another user's file in /tmp, even to root.
+        return os.open(path, os.O_RDONLY)
+    os.fchmod(file, 0o644)  # The umask may have shut the other users out.
+    return file
 
 
 @cache
