@@ -38,7 +38,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
-.PHONY: help analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
+.PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
   test-searches test-shuffled bench bench-queries bench-history bench-moves bench-peers clean
 
@@ -47,30 +47,46 @@ help:
 
 # ---- installation: a stamp file for each set of extras, so that a second call costs nothing
 
+# Debian and Ubuntu ship Python without the part of `venv` that installs pip.
+define CHECK_PYTHON
+@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
+  echo "Python 3.11 or later is needed (set PYTHON=/path/to/python3)" >&2; \
+  exit 1; }
+@"$(PYTHON)" -c 'import venv, ensurepip' 2>/dev/null || { \
+  package=$$("$(PYTHON)" -c 'import sys; print("python3.%d-venv" % sys.version_info.minor)'); \
+  echo "$(PYTHON) cannot make a virtual environment: it lacks venv or ensurepip." >&2; \
+  echo "On Debian and Ubuntu, run: sudo apt install $$package" >&2; \
+  exit 1; }
+endef
+
+define INSTALL
+@echo "Installing the project and its extra '$(1)' into $(VENV) ..."
+@$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[$(1)]'
+endef
+
+which-python:
+	$(CHECK_PYTHON)
+	@"$(PYTHON)" -c 'import os, sys; print(os.path.realpath(sys.executable))'
+
 $(BIN)/python:
-	@test -n "$(PYTHON)" || { echo "Python 3.11 or later is needed (set PYTHON=/path/to/python3)"; exit 1; }
-	$(PYTHON) -m venv $(VENV)
+	$(CHECK_PYTHON)
+	"$(PYTHON)" -m venv $(VENV)
 
 $(VENV)/.has-demo: pyproject.toml constraints.txt | $(BIN)/python
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[demo]'
+	$(call INSTALL,demo)
 	@touch $@
 
 $(VENV)/.has-test: pyproject.toml constraints.txt | $(BIN)/python
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[test]'
+	$(call INSTALL,test)
 	@touch $@ $(VENV)/.has-demo
 
-$(VENV)/.has-interop: $(VENV)/.has-test
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[interop]'
+$(VENV)/.has-interop $(VENV)/.has-analysts $(VENV)/.has-peers: $(VENV)/.has-%: $(VENV)/.has-test
+	$(call INSTALL,$*)
 	@touch $@
 
 # The readers of a published copy, and an S3 server.
-analysts: $(VENV)/.has-test
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[analysts]'
-	test -x $(VENV)/seaweedfs/bin/weed || micromamba create -y -q -p $(abspath $(VENV))/seaweedfs -c conda-forge seaweedfs
-
-$(VENV)/.has-peers: $(VENV)/.has-test
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -c constraints.txt -e '.[peers]'
-	@touch $@
+analysts: $(VENV)/.has-analysts
+	test -x $(VENV)/seaweedfs/bin/weed || micromamba create -y -q -p "$(abspath $(VENV))/seaweedfs" -c conda-forge seaweedfs
 
 # ---- packages
 
@@ -79,9 +95,9 @@ REVISION ?= 1
 
 # The wheels fit only the version of this Python. Older ones are deleted, because pip would choose the highest version.
 wheels:
-	@test -n "$(PYTHON)" || { echo "Python 3.11 or later is needed (set PYTHON=/path/to/python3)"; exit 1; }
+	$(CHECK_PYTHON)
 	rm -rf $(DIST)/wheels
-	tools=$$(mktemp -d) && trap 'rm -rf "$$tools"' EXIT && $(PYTHON) -m venv "$$tools" && \
+	tools=$$(mktemp -d) && trap 'rm -rf "$$tools"' EXIT && "$(PYTHON)" -m venv "$$tools" && \
 	  "$$tools/bin/pip" wheel --quiet --disable-pip-version-check -c constraints.txt -w $(DIST)/wheels .
 
 deb: override PYTHON = /usr/bin/python3
@@ -142,7 +158,7 @@ test-versions: $(VENV)/.has-test
 # The long tests in these places have targets of their own.
 OWN_TARGETS := tests/package tests/upgrade tests/power_cuts $(VERSIONS)
 
-test-process: $(VENV)/.has-test
+test-process: $(VENV)/.has-$(if $(LONG),analysts,test)
 	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),$(OWN_TARGETS:%=--ignore=%)) $(PARALLEL) --durations=10
 
 test-power-cuts: $(VENV)/.has-test

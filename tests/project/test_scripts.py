@@ -62,12 +62,3 @@ def test_a_node_in_the_background_needs_no_more_than_a_node() -> None:
         "assert not extras, extras"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
-
-
-def test_a_python_environment_that_cannot_be_made_is_made_again(tmp_path: Path) -> None:
-    """Debian's python3 without python3-venv fails in this way: `bin/python` is there, but no pip."""
-    python = tmp_path / "venv" / "bin" / "python"
-    fails = stand_in(tmp_path / "fails", f"mkdir -p {python.parent} && touch {python} && exit 1")
-    command = ["make", "-C", PROJECT, f"VENV={tmp_path / 'venv'}", f"PYTHON={fails}", python]
-    assert 2 == subprocess.run(command, capture_output=True, timeout=60, check=False).returncode
-    assert not python.exists()

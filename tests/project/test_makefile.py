@@ -1,0 +1,75 @@
+"""The Makefile says what a machine lacks, and each target installs what its tests import."""
+
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests.project.pages import PROJECT
+
+
+@pytest.fixture
+def make(tmp_path):
+    """Runs the Makefile in a directory without a virtual environment. Modules in there hide those of Python."""
+    for name in ("Makefile", "pyproject.toml", "constraints.txt"):
+        (tmp_path / name).symlink_to(PROJECT / name)
+    environment = {"PATH": os.environ["PATH"], "PYTHON": sys.executable}
+
+    def run(*arguments):
+        command = ["make", *arguments]
+        return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+
+    return run
+
+
+@pytest.mark.parametrize("target", ["run", "test", "wheels"])
+@pytest.mark.parametrize("module", ["venv", "ensurepip"])
+def test_a_python_that_cannot_make_environments_gets_the_name_of_the_package(make, tmp_path, target, module):
+    (tmp_path / f"{module}.py").write_text("raise ModuleNotFoundError")
+
+    done = make(target)
+
+    assert 2 == done.returncode
+    assert f"apt install python3.{sys.version_info.minor}-venv" in done.stderr
+    assert not (tmp_path / ".venv").exists()
+
+
+@pytest.mark.parametrize("python", ["", "no-such-python"])
+def test_a_missing_python_is_named(make, python):
+    done = make("run", f"PYTHON={python}")
+
+    assert 2 == done.returncode
+    assert done.stderr.startswith("Python 3.11 or later is needed")
+
+
+FAILING_VENV = """
+import pathlib
+if __name__ == "__main__":
+    pathlib.Path(".venv/bin").mkdir(parents=True)
+    pathlib.Path(".venv/bin/python").touch()
+    raise SystemExit("no space left on device")
+"""
+
+
+def test_an_environment_that_was_only_half_made_is_made_again(make, tmp_path):
+    (tmp_path / "venv.py").write_text(FAILING_VENV)
+
+    for _ in range(2):
+        assert "-m venv" in make("run").stdout
+
+
+@pytest.mark.parametrize(
+    ("command", "extras"),
+    [
+        ("run", ["demo"]),
+        ("test", ["test"]),
+        ("test-process", ["test"]),
+        ("test-process LONG=1", ["test", "analysts"]),
+        ("interop", ["test", "interop"]),
+        ("bench-peers", ["test", "peers"]),
+    ],
+)
+def test_a_target_installs_the_extras_that_it_needs(make, command, extras):
+    assert extras == re.findall(r"-e '\.\[(\w+)\]'", make("--dry-run", *command.split()).stdout)
