@@ -320,7 +320,8 @@ class ClusterNode:
         """
         if not self.cluster.state.is_bootstrapped and self.identity.cluster_id is None:
             parts = (self.context, self.cluster, self.introductions, self._other_clusters, self)
-            await (Joiner(*parts).run() if self.identity.joins else Bootstrapper(*parts).run())
+            first_start = Joiner(*parts) if self.identity.joins else Bootstrapper(*parts)
+            await first_start.run(self._end)
         await self._membership.run(self._end)
 
     async def move_slots(self) -> None:

@@ -9,7 +9,7 @@ from iotdb_cluster.errors import NotAuthenticated, RequestError, StartRefused
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.zones import IDENTIFIERS, seed_ranges
-from iotdb_cluster.pending import pause
+from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node
@@ -40,8 +40,11 @@ class Bootstrapper:
         self._absent: dict[str, str] = {}
         self._built: frozenset[Node] = frozenset()
 
-    async def run(self) -> None:
-        """Return when the cluster is bootstrapped; raises `StartRefused` if this node has no place in it."""
+    async def run(self, end: Pending[None]) -> None:
+        """Return when the cluster is bootstrapped, or after `end`.
+
+        Raises `StartRefused` if this node has no place in the cluster.
+        """
         own = self._context.me.meta_address
         if own not in [(seed.ip, seed.meta_port) for seed in self._seeds]:
             raise StartRefused(
@@ -49,14 +52,14 @@ class Bootstrapper:
                 "a node that is to join a running cluster is started by 'iotdb-cluster add' or sbin/add-node.sh"
             )
         listening = Deadline.after(self._context.clock, self._context.settings.listen_before_bootstrap_ms)
-        while not self._cluster.state.is_bootstrapped:
+        while not self._cluster.state.is_bootstrapped and not end.done:
             for seed in self._seeds:
                 if (seed.ip, seed.meta_port) != own:
                     await self._ask(seed.ip, seed.meta_port)
             self._node.waits_for = dict(self._absent)
             if await self._may_bootstrap(listening):
                 self._bootstrap_if_complete()
-            await pause(Deadline.after(self._context.clock, ASK_MS))
+            await pause(Deadline.after(self._context.clock, ASK_MS), end)
 
     async def _may_bootstrap(self, listening: Deadline) -> bool:
         """False while this node listens for members of an earlier cluster. Raises `StartRefused` if it hears one."""

@@ -10,7 +10,7 @@ from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.partition.zones import IDENTIFIERS
 from iotdb_cluster.payloads.tables import decode_table
-from iotdb_cluster.pending import pause
+from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.peers import AGREE, IDENTIFIER_CONFLICT
 from iotdb_cluster.types.formats import Feature, supports
@@ -41,13 +41,16 @@ class Joiner:
         self._has_found_cluster = False
         self._said: dict[tuple[str, int], str] = {}
 
-    async def run(self) -> None:
-        """Return when the node is on the ring, or removed; raises `StartRefused` if all seed nodes refuse it."""
+    async def run(self, end: Pending[None]) -> None:
+        """Return when the node is on the ring or removed, or after `end`.
+
+        Raises `StartRefused` if all seed nodes refuse it.
+        """
         own = self._context.me.meta_address
         seeds = [(seed.ip, seed.meta_port) for seed in self._context.settings.seeds if (seed.ip, seed.meta_port) != own]
         listening = Deadline.after(self._context.clock, self._context.settings.member_call_ms)
         asks_callers = not seeds
-        while not self._is_in:
+        while not self._is_in and not end.done:
             refusals: list[str] = []
             was_heard = False
             for seed in seeds:
@@ -68,7 +71,7 @@ class Joiner:
                         "seed_nodes names no other node, and no cluster calls this address: it must name nodes of the "
                         "cluster that is to be joined"
                     )
-            await pause(Deadline.after(self._context.clock, ASK_MS))
+            await pause(Deadline.after(self._context.clock, ASK_MS), end)
 
     async def _calling_members(self) -> list[tuple[str, int]]:
         if self._has_found_cluster or self._cluster.state.is_bootstrapped:
