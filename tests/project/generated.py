@@ -1,5 +1,6 @@
 """Generates the reference page and the shipped configuration file. `make fix` runs this module."""
 
+import gc
 import re
 import tempfile
 from collections.abc import Iterator
@@ -178,3 +179,4 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
         for file, content in generated_files(exposition(Path(temporary))).items():
             file.write_text(content, encoding="utf-8")
+    gc.unfreeze()  # The nodes have frozen all objects, and DuckDB would report its own as leaks.
