@@ -72,6 +72,7 @@ def test_a_port_where_nobody_listens(
         return log_in(session, within_ms=1_000)
 
     monkeypatch.setattr(Session, "open", noting)
+    monkeypatch.setattr("iotdb_cluster.client.failover.FIRST_CONTACT_S", 0.1)
     said = complaint(*command, "--node", nobody)
     # That is one attempt, and a longer one in case the link is slow. Other calls go on trying for 20 to 60 seconds.
     assert [3_000 + 4_000] == logins

@@ -34,6 +34,7 @@ from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.wire.idl import thrift_directory
+from tests.nodes.first_elections import early_first_elections
 from tests.ports import unused_ports
 
 T = TypeVar("T")
@@ -237,10 +238,11 @@ def new_nodes(directory: Path, count: int, **more: Any) -> list[RunningNode]:
 def running(nodes: Sequence[RunningNode]) -> Iterator[Sequence[RunningNode]]:
     """The nodes, started and ready; stopped afterwards."""
     try:
-        for node in nodes:
-            node.start()
-        for node in nodes:
-            wait_for(lambda node=node: node.is_ready, f"{node.meta_address} is ready")
+        with early_first_elections():
+            for node in nodes:
+                node.start()
+            for node in nodes:
+                wait_for(lambda node=node: node.is_ready, f"{node.meta_address} is ready")
         yield nodes
     finally:
         for node in nodes:

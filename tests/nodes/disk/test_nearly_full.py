@@ -4,6 +4,7 @@ import struct
 
 import pytest
 
+from iotdb_cluster.datagroup import room
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.types.plans import DeletePlan, InsertPlan
@@ -26,6 +27,7 @@ def small(tmp_path_factory):
         logged_in(node) as session,
     ):
         patch.setattr(RealDisk, "free_bytes", lambda disk: free["mb"] * MIB)
+        patch.setattr(room, "CHECK_INTERVAL_MS", 50)
         yield node, session, free
 
 
