@@ -331,7 +331,7 @@ def local(
 
 
 def demo(context: typer.Context) -> None:
-    """Load sample data into three nodes, kill one, and verify."""
+    """Load sample data, kill, add and remove nodes, and verify."""
     _replace_process("iotdb_cluster.demo", *context.args)
 
 

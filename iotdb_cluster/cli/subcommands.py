@@ -31,7 +31,7 @@ class Subcommand(NamedTuple):
 
 
 SUBCOMMANDS = {
-    "demo": Subcommand(Kind.PROGRAM, "node_commands:demo", "Load sample data into three nodes, kill one, and verify."),
+    "demo": Subcommand(Kind.PROGRAM, "node_commands:demo", "Load sample data, kill, add and remove nodes, and verify."),
     "examples": Subcommand(
         Kind.LOCAL, "node_commands:examples", "Write sample data, Grafana dashboards and alert rules."
     ),

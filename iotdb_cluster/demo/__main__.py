@@ -1,5 +1,6 @@
 """Runs the main job: `iotdb-cluster demo`."""
 
+import shlex
 import shutil
 import sys
 from datetime import datetime
@@ -28,7 +29,8 @@ def demo(
     scene: Annotated[
         Literal["load-and-lose", "grow-shrink", "disaster", "two-sites"],
         typer.Option(
-            help="grow-shrink adds and removes nodes; disaster restores from a backup and from one survivor; "
+            help="grow-shrink adds and removes nodes under load; "
+            "disaster restores from a backup and from one survivor; "
             "two-sites pipes a station's data over a link that fails."
         ),
     ] = "load-and-lose",
@@ -40,7 +42,7 @@ def demo(
         Path, typer.Option(metavar="DIR", show_default="the sample data", help="Directory of the CSV files.")
     ] = EXAMPLES,
 ) -> None:
-    """Load sample data into three nodes, kill one, and verify.
+    """Load sample data, kill, add and remove nodes, and verify.
 
     The exit status is 0 only if every node returns every point unchanged.
     """
@@ -73,6 +75,8 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
                 shutil.rmtree(directory / "cluster")
                 if not any(directory.iterdir()):
                     directory.rmdir()
+            else:
+                console.print(f"the logs of the nodes stay in {cluster.directory}", markup=False, soft_wrap=True)
     return 0 if good else 1
 
 
@@ -80,7 +84,7 @@ def _tell_how_to_reach(cluster: LocalCluster, console: Console) -> None:
     note_cluster(cluster.directory)
     pids = " ".join(str(each.pid) for each in cluster.nodes if each.is_running)
     console.print("\nthe cluster keeps running:")
-    command = Path(sys.executable).parent / "iotdb-cluster"
+    command = shlex.quote(str(Path(sys.executable).with_name("iotdb-cluster")))
     console.print(f"  {command} status", soft_wrap=True)
     console.print(f"  {command} read root.site00.greensboro.temperature", soft_wrap=True)
     console.print(f"  to stop it: kill {pids}; its directory: {cluster.directory}", soft_wrap=True)

@@ -63,13 +63,14 @@ def tell_temperatures(comparisons: Sequence[Comparison], plot: Path, console: Co
     from iotdb_cluster.demo.plot import draw_temperatures
 
     draw_temperatures({each.site.station.name: each.temperature for each in comparisons}, plot)
-    console.print(f"temperatures, as read back: {plot}")
+    shown = plot.relative_to(Path.cwd()) if plot.is_relative_to(Path.cwd()) else plot
+    console.print(f"temperatures, as read back: {shown}", markup=False, soft_wrap=True)
 
 
 def comparison_table(comparisons: Sequence[Comparison]) -> Table:
     """A row for each site: its temperatures, and the result for each node."""
     table = titled_table(
-        "temperature in °C, and every point of 12 series compared with the files",
+        "points of 12 series, temperature in °C, and each node's result",
         *(Column(name, no_wrap=True) for name in ("site", "station")),
         *number_columns("points", "min", "mean", "max"),
         *(Column(node, justify="center") for node in dict.fromkeys(each.node for each in comparisons)),

@@ -8,32 +8,24 @@ are restarted one by one. All the time, a writer for each site sends one small w
 import signal
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from statistics import mean
 
 import numpy as np
 from rich.console import Console
 
-from iotdb_cluster.cli.local.cluster import STOP_TIMEOUT_S, LocalCluster, LocalNode, last_output
-from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult
+from iotdb_cluster.cli.local.cluster import STOP_TIMEOUT_S, LocalCluster, LocalNode
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, differences, tell_temperatures, tell_verdict
+from iotdb_cluster.demo.membership import add_node, remove_node, show_shares, wait_for_exit
 from iotdb_cluster.demo.stations import SITE_COUNT, load_sites
 from iotdb_cluster.demo.time_line import TimeLine
 from iotdb_cluster.demo.writers import Loader, SteadyWriters, connect
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.types.identity import NodeId
 
 DATABASE = "root.weather"
 FIRST_SITES = 8
-UNEVEN = 0.4
-"""How far the share of a node may be from an even one. So few devices cannot be divided more evenly."""
-
 PAUSE_S = 0.4
 """The pause between two tablets of a writer. It makes the load last longer than the joining of two nodes."""
-
-JOIN_TIMEOUT_S = 90.0
-LEAVE_TIMEOUT_S = 90.0
 
 
 def grow_and_shrink(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
@@ -68,32 +60,19 @@ def _grow(cluster: LocalCluster, line: TimeLine, loader: Loader) -> None:
         loader.start()
         loader.wait_for(0.02)
         for _ in range(2):
-            _add(cluster, line)
+            add_node(cluster, line)
         statement = f"ALTER DATABASE {DATABASE} WITH DATA_REGION_GROUP_NUM={len(cluster.nodes)}"
         with line.step("the database is spread"), connect(cluster.nodes) as session:
             session.execute("FLUSH")  # Only files tell the size of each of these few devices.
             line.tell(statement)
             session.execute(statement)
-            _show_shares(cluster, line)
+            show_shares(cluster, line)
         if len(loader.acknowledged) == loader.total:
             raise CommandRefused("the sites were loaded before the nodes were in, so this run would prove too little")
         loader.pause_s = 0.0
         loader.join()
         with connect(cluster.nodes) as session:
             session.execute("FLUSH")
-
-
-def _add(cluster: LocalCluster, line: TimeLine) -> None:
-    with line.step("a node joins") as step:
-        node = cluster.add_node()
-        step.what = f"{node.name} joins"
-        JoinWatch((node.ip, node.meta_port), lambda: _check_runs(node), line.say).wait(JOIN_TIMEOUT_S)
-        _show_shares(cluster, line, are_even=False)
-
-
-def _check_runs(node: LocalNode) -> None:
-    if not node.is_running:
-        raise CommandRefused(f"{node.name} has exited: {last_output(node)}")
 
 
 def _shrink(cluster: LocalCluster, line: TimeLine) -> None:
@@ -103,26 +82,17 @@ def _shrink(cluster: LocalCluster, line: TimeLine) -> None:
     if leader is None:
         raise CommandRefused("nobody says who leads the meta group")
     with line.step(f"{leader.name}, the meta leader, is removed"):
-        _remove(cluster, leader, line)
-        if leader.process is None or leader.process.wait(STOP_TIMEOUT_S) != 0:
-            raise CommandRefused(f"{leader.name} was removed, and did not end in good order")
-        cluster.nodes.remove(leader)
-        _show_shares(cluster, line)
+        remove_node(cluster, leader, line)
+        wait_for_exit(cluster, leader, line)
+        show_shares(cluster, line)
     lost = cluster.nodes[0]
     with line.step(f"{lost.name} is killed with SIGKILL"):
-        cluster.nodes.remove(lost)
+        cluster.forget(lost)
         cluster.kill(lost)
         cluster.wait_until_ready()
     with line.step(f"{lost.name} is removed dead"):
-        _remove(cluster, lost, line)
-        _show_shares(cluster, line)
-
-
-def _remove(cluster: LocalCluster, node: LocalNode, line: TimeLine) -> None:
-    others = [(each.ip, each.meta_port) for each in cluster.nodes if each is not node]
-    outcome = Removal((node.ip, node.meta_port), others, line.say).run(LEAVE_TIMEOUT_S, wait=True)
-    if outcome is not RemovalResult.GONE:
-        raise CommandRefused(f"{node.name} was not removed: {outcome.name.lower()}")
+        remove_node(cluster, lost, line)
+        show_shares(cluster, line)
 
 
 def _restart(cluster: LocalCluster, line: TimeLine) -> None:
@@ -133,16 +103,6 @@ def _restart(cluster: LocalCluster, line: TimeLine) -> None:
                 node.process.wait(STOP_TIMEOUT_S)
             cluster.start_node(node)
             cluster.wait_until_ready()
-
-
-def _show_shares(cluster: LocalCluster, line: TimeLine, *, are_even: bool = True) -> None:
-    """Wait until nothing moves, and show how much of the data each node has; raises `CommandRefused`."""
-    cluster.wait_until_ready()
-    report = cluster.nodes[0].report()
-    shares = {node.name: report.share_of(NodeId(node.identifier or 0)) for node in cluster.nodes}
-    line.tell("share of the data: " + ", ".join(f"{name} {share:.0%}" for name, share in shares.items()))
-    if are_even and not all(abs(share / mean(shares.values()) - 1) <= UNEVEN for share in shares.values()):
-        raise CommandRefused("the database is not spread evenly")
 
 
 def wrong_beats(node: LocalNode, written: Mapping[str, int]) -> Iterator[str]:

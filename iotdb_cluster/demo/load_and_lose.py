@@ -1,16 +1,18 @@
-"""The scene of `make run`: load years of data, kill and restart a node meanwhile, then compare every point."""
+"""The scene of `make run`: a node dies during a load, a fourth joins, and one is removed. Every point is compared."""
 
 import time
 from collections import Counter
 from pathlib import Path
 
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, tell_temperatures, tell_verdict
+from iotdb_cluster.demo.membership import add_node, call_remove_node, show_shares, wait_for_exit
 from iotdb_cluster.demo.questions import ask_in_sql
 from iotdb_cluster.demo.stations import Site, load_sites
+from iotdb_cluster.demo.time_line import INDENT, TimeLine
 from iotdb_cluster.demo.writers import Loader, create_databases
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.report import Report
@@ -22,23 +24,34 @@ LOSE_AT, RETURN_AT = 0.5, 0.75
 
 def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
     """Run the scene on a cluster that is not started yet; True if nothing is missing or different."""
-    begun = time.monotonic()
     sites = load_sites(data)
-    cluster.start()
-    cluster.wait_until_ready()
-    console.print(f"[bold]{NODE_COUNT} nodes[/] ready after {time.monotonic() - begun:.1f} s, in {cluster.directory}")
-    _spread(cluster, sites, console)
+    line = TimeLine(console)
+    with line.step(f"{NODE_COUNT} nodes are started"):
+        cluster.start()
+        cluster.wait_until_ready()
+    with line.step(f"a year of weather is loaded for each of {len(sites)} sites"):
+        _spread(cluster, sites, line)
+        _load(cluster, Loader(sites, cluster.nodes), line, console)
 
-    _load(cluster, Loader(sites, cluster.nodes), console)
+    # The first node stays, because a cluster that is kept has its default ports there.
+    first, last = cluster.nodes[0], cluster.nodes[-1]
+    add_node(cluster, line)
+    with line.step(f"{last.name} is removed by a plain thriftpy2 client"):
+        call_remove_node(first, last, line)
+        wait_for_exit(cluster, last, line)
+        show_shares(cluster, line, are_even=False)
 
-    comparisons = compare_all(sites, cluster.nodes)
+    with line.step("every point is read from every node, and compared with the files"):
+        comparisons = compare_all(sites, cluster.nodes)
+    console.line()
     console.print(comparison_table(comparisons))
     tell_temperatures(comparisons, plot, console)
-    is_equal = tell_verdict(comparisons, console)
-    return ask_in_sql(cluster.nodes, sites, console) and is_equal
+    are_answers_right = ask_in_sql(cluster.nodes, sites, console)
+    console.print("\nafter a crash, addNode and removeNode:")
+    return tell_verdict(comparisons, console) and are_answers_right
 
 
-def _spread(cluster: LocalCluster, sites: list[Site], console: Console) -> None:
+def _spread(cluster: LocalCluster, sites: list[Site], line: TimeLine) -> None:
     """Create the databases; raises `CommandRefused` if a data group gets none."""
     create_databases(cluster.nodes, sites)
     report = cluster.nodes[0].report()
@@ -46,15 +59,14 @@ def _spread(cluster: LocalCluster, sites: list[Site], console: Console) -> None:
     empty = [header for header in headers if not held[header]]
     if empty:
         raise CommandRefused(f"data group {empty[0]} holds no site, so this run would prove nothing about it")
-    spread = ", ".join(f"{held[header]} in group {header}" for header in headers)
-    console.print(f"{len(sites)} sites: {spread}")
+    line.tell("sites in each data group: " + ", ".join(str(held[header]) for header in headers))
 
 
-def _load(cluster: LocalCluster, loader: Loader, console: Console) -> None:
+def _load(cluster: LocalCluster, loader: Loader, line: TimeLine, console: Console) -> None:
     """Load everything; kill the node that leads most groups half way, and start it again."""
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
+    columns = (TextColumn(INDENT + "{task.description}"), BarColumn(), MofNCompleteColumn())
     with Progress(*columns, console=console) as progress:
-        task = progress.add_task("loading tablets", total=loader.total)
+        task = progress.add_task("tablets", total=loader.total)
 
         def show(done: int) -> None:
             progress.update(task, completed=done)
@@ -64,22 +76,16 @@ def _load(cluster: LocalCluster, loader: Loader, console: Console) -> None:
         led = {node.name: _led_groups(node.report()) for node in cluster.nodes}
         lost, lost_at_s = max(cluster.nodes, key=lambda node: led[node.name]), time.monotonic()
         cluster.kill(lost)
-        progress.update(task, description=f"[red]{lost.name} lost[/], loading continues")
+        line.tell(f"{lost.name}, leader of {led[lost.name]} of {NODE_COUNT} data groups, is killed with SIGKILL", "red")
         loader.wait_for(RETURN_AT, show)
         cluster.start_node(lost)
-        progress.update(task, description=f"[green]{lost.name} started again[/]")
+        line.tell(f"{lost.name} is started again from its directory", "green")
         loader.wait_for(1.0, show)
     loader.join()
     cluster.wait_until_ready()
     longest, site = loader.longest_wait_s(lost_at_s)
-    console.print(
-        f"{lost.name}, leader of {led[lost.name]} of {NODE_COUNT} data groups, was killed with SIGKILL half way and "
-        "started again from its directory"
-    )
-    console.print(
-        f"the cluster could not write for [bold]{longest:.2f} s[/] where that node led (the longest wait, {site}); "
-        f"no site at all was written for {loader.longest_silence_s(lost_at_s):.2f} s"
-    )
+    line.tell(f"the longest wait of a write was {longest:.2f} s, for {site}")
+    line.tell(f"the longest time without any write was {loader.longest_silence_s(lost_at_s):.2f} s")
 
 
 def _led_groups(report: Report) -> int:

@@ -10,7 +10,7 @@ from rich.table import Table
 
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.shell.chart import draw_in_terminal
-from iotdb_cluster.cli.tables import titled_table
+from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.demo.stations import STATIONS, Site
@@ -53,11 +53,14 @@ def ask_in_sql(nodes: Sequence[LocalNode], sites: Sequence[Site], console: Conso
     with connect(nodes) as session:
         asked = [question for site in sites[: len(STATIONS)] for question in ask_site(session, site)]
     series = [each for each in asked if len(each.answer) != 1]
+    console.line()
     console.print(_answers([each for each in asked if len(each.answer) == 1]))
     console.print(_days(series))
     for each in series:
         days, means = np.array([row for row in each.answer if None not in row]).T
-        console.print(f"{each.site.device}, daily mean (iotdb-cluster sql draws any query by \\plot):", style="dim")
+        console.print(
+            f"{each.site.station.name}, daily mean (iotdb-cluster sql draws any query with \\plot):", style="dim"
+        )
         console.print(
             draw_in_terminal([("°C", days.astype("datetime64[ms]"), means)], min(console.width, 100), CHART_HEIGHT)
         )
@@ -100,13 +103,13 @@ def ask_site(session: Session, site: Site) -> list[Question]:
             [(int((values > WARM).sum()),)],
         ),
         ask(
-            f"the daily mean of {DAYS} days around it",
+            "daily means around the warmest hour",
             "avg(temperature)",
             f"GROUP BY([{first}, {days.stop}), 1d)",
             means,
         ),
         ask(
-            "the wind between two hours, its gap filled",
+            "the wind between two readings",
             "wind_speed",
             f"WHERE time = {gap} FILL(float[linear, 1h, 1h])",
             [filled],
@@ -123,23 +126,23 @@ def _same(left: Row, right: Row) -> bool:
 
 
 def _answers(asked: list[Question]) -> Table:
-    table = titled_table("asked in SQL", "site", "question", "answer", "as in the files")
+    title = "asked in SQL, and compared with the files"
+    table = titled_table(title, "station", "question", *number_columns("answer"), "at (UTC)", "result")
     for each in asked:
         (row,) = each.answer
         value = f"{row[-1]:.1f}" if isinstance(row[-1], float) else str(row[-1])
-        when = f" at {time_text(int(row[0] or 0))[:19]}Z" if each.has_time else ""
-        table.add_row(each.site.device, each.text, value + when, each.verdict)
+        when = time_text(int(row[0] or 0))[:16].replace("T", " ") if each.has_time else ""
+        table.add_row(each.site.station.name, each.text, value, when, each.verdict)
     return table
 
 
 def _days(series: list[Question]) -> Table:
-    title = f"{series[0].text}, in °C: SELECT avg(temperature) ... GROUP BY([...], 1d)"
-    table = titled_table(title)
+    table = titled_table(f"{series[0].text}, in °C")
     for each in series:
         table.add_column("day")
         table.add_column(each.site.station.name, justify="right")
     for rows in zip(*(each.answer for each in series), strict=True):
         cells = ((time_text(int(day or 0))[:10], "-" if mean is None else f"{mean:.2f}") for day, mean in rows)
         table.add_row(*(cell for pair in cells for cell in pair))
-    table.add_row(*(cell for each in series for cell in ("as in the files", each.verdict)))
+    table.add_row(*(cell for each in series for cell in ("result", each.verdict)))
     return table

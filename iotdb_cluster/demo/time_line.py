@@ -1,5 +1,6 @@
 """The steps of a scene with their times and the longest wait of a writer."""
 
+import textwrap
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -10,6 +11,9 @@ from rich.table import Table
 
 from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.demo.writers import Writers
+
+INDENT = " " * 10
+"""The width of the time before a step."""
 
 
 @dataclass(slots=True)
@@ -22,7 +26,7 @@ class Step:
 
 
 class TimeLine:
-    """Prints each step when it ends."""
+    """Prints each step when it begins, and its details below it."""
 
     def __init__(self, console: Console) -> None:
         self.begun = monotonic()
@@ -32,14 +36,11 @@ class TimeLine:
 
     @contextmanager
     def step(self, what: str) -> Iterator[Step]:
-        """The text of the step may be changed inside."""
-        found = Step(what, monotonic())
-        yield found
-        found.end = monotonic()
-        self._steps.append(found)
-        self._console.print(
-            f"{found.begin - self.begun:6.1f} s  {found.what} [dim]({found.end - found.begin:.1f} s)[/]"
-        )
+        step = Step(what, monotonic())
+        self._console.print(f"{step.begin - self.begun:6.1f} s  [bold]{what}[/]")
+        yield step
+        step.end = monotonic()
+        self._steps.append(step)
 
     def say(self, what: str) -> None:
         """Print progress inside a step, at most once a second."""
@@ -48,7 +49,9 @@ class TimeLine:
             self.tell(what, "dim")
 
     def tell(self, what: str, style: str = "") -> None:
-        self._console.print(f"          {what}", style=style, markup=False)
+        """Print a detail of the current step. A long one keeps its indentation on each line."""
+        text = textwrap.fill(what, self._console.width, initial_indent=INDENT, subsequent_indent=INDENT + "  ")
+        self._console.print(text, style=style, markup=False)
 
     def table(self, *writers: Writers) -> Table:
         title = "time line; pause: the longest that any writer waited"

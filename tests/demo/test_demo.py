@@ -85,11 +85,11 @@ def test_a_data_group_without_a_site_stops_it(sites, monkeypatch):
     report = SimpleNamespace(slots={1: 1, 2: 1, 3: 1}, storage_groups=owners)
     cluster = SimpleNamespace(nodes=[SimpleNamespace(report=lambda: report)])
     monkeypatch.setattr(load_and_lose, "create_databases", lambda nodes, names: None)
-    console = Console(file=io.StringIO())
-    load_and_lose._spread(cluster, sites, console)
+    line = TimeLine(Console(file=io.StringIO()))
+    load_and_lose._spread(cluster, sites, line)
     of_two = [site for site in sites if 3 != table.header_of(slot_of(site.path))]
     with pytest.raises(CommandRefused, match="data group 3 holds no site"):
-        load_and_lose._spread(cluster, of_two, console)
+        load_and_lose._spread(cluster, of_two, line)
 
 
 def test_a_missing_file_stops_it():
@@ -211,13 +211,14 @@ def test_the_time_line_shows_the_longest_wait_in_each_step():
     assert ["1.0", "a", "node", "joins", "2.5", "0.75"] == console.export_text().splitlines()[-2].split()
 
 
-def test_uneven_shares_are_shown_and_end_the_scene():
-    report = SimpleNamespace(share_of={1: 0.75, 2: 0.25}.get)
-    nodes = [SimpleNamespace(name=f"node{each}", identifier=each, report=lambda: report) for each in (1, 2)]
-    console = Console(record=True, file=io.StringIO())
-    with pytest.raises(CommandRefused, match="not spread evenly"):
-        grow_and_shrink._show_shares(SimpleNamespace(nodes=nodes, wait_until_ready=lambda: None), TimeLine(console))
-    assert "node1 75%, node2 25%" in console.export_text()
+def test_the_details_of_a_step_follow_it_and_stay_indented():
+    console = Console(width=30, record=True, file=io.StringIO())
+    line = TimeLine(console)
+    with line.step("node4 joins"):
+        line.tell("it catches up in 3 data groups")
+    step, *details = console.export_text().splitlines()
+    assert step.endswith(" s  node4 joins")
+    assert ["          it catches up in 3", "            data groups"] == details
 
 
 @pytest.mark.parametrize(("found", "is_good"), [([1, 2, 3], True), ([1, 3], False), ([1, 2, 3, 4], False)])

@@ -27,9 +27,7 @@ def test_a_kept_cluster_is_reached_and_stopped_as_it_says(monkeypatch, tmp_path,
     pids = [int(pid) for pid in re.search(r"to stop it: kill ([\d ]+);", said).group(1).split()]
     try:
         assert [True] * 3 == [is_alive(pid) for pid in pids]
-        commands = [
-            shlex.split(line)[1:] for line in said.splitlines() if line.startswith("  /") and "iotdb-cluster" in line
-        ]
+        commands = [shlex.split(line)[1:] for line in said.splitlines() if "bin/iotdb-cluster" in line]
         assert ["status", "read"] == [command[0] for command in commands]
         shown, read = (
             subprocess.run([*COMMAND, *each], capture_output=True, text=True, check=True) for each in commands

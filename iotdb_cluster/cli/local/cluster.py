@@ -283,6 +283,11 @@ class LocalCluster:
         self.start_node(node, mode="-a")
         return node
 
+    def forget(self, node: LocalNode) -> None:
+        """Leave out a removed node from now on, also when the cluster is opened again. Its directory stays."""
+        self.nodes.remove(node)
+        _remember(self.directory, self.nodes)
+
     def prepare_node(self, **settings: object) -> LocalNode:
         """Make the directory and configuration of a node that is not in the cluster yet."""
         free = _free_ports({port for node in self.nodes for port in node.ports})

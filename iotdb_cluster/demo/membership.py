@@ -1,0 +1,94 @@
+"""The steps of scenes in which nodes join and leave. Each raises `CommandRefused` if it fails."""
+
+import subprocess
+import time
+from contextlib import closing
+from statistics import mean
+
+import thriftpy2
+from thriftpy2.rpc import make_client
+from thriftpy2.thrift import TException
+
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode, last_output
+from iotdb_cluster.client.admin.node_changes import (
+    AGREE,
+    ASK_AGAIN,
+    CALL_TIMEOUT_MS,
+    POLL_S,
+    JoinWatch,
+    Removal,
+    RemovalResult,
+)
+from iotdb_cluster.demo.time_line import TimeLine
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.wire.idl import thrift_directory
+
+UNEVEN = 0.4
+"""How far the share of a node may be from an even one. So few devices cannot be divided more evenly."""
+
+JOIN_TIMEOUT_S = 90.0
+LEAVE_TIMEOUT_S = 90.0
+
+
+def add_node(cluster: LocalCluster, line: TimeLine) -> None:
+    """Start one more node, which calls `addNode` itself, and wait until it has its data."""
+    node = cluster.add_node()
+    with line.step(f"{node.name} joins"):
+        JoinWatch((node.ip, node.meta_port), lambda: _check_runs(node), line.say).wait(JOIN_TIMEOUT_S)
+        show_shares(cluster, line, are_even=False)
+
+
+def _check_runs(node: LocalNode) -> None:
+    if not node.is_running:
+        raise CommandRefused(f"{node.name} has exited: {last_output(node)}")
+
+
+def remove_node(cluster: LocalCluster, node: LocalNode, line: TimeLine) -> None:
+    """Remove a node, dead or alive, as `remove-node.sh` does."""
+    others = [(each.ip, each.meta_port) for each in cluster.nodes if each is not node]
+    outcome = Removal((node.ip, node.meta_port), others, line.say).run(LEAVE_TIMEOUT_S, wait=True)
+    if outcome is not RemovalResult.GONE:
+        raise CommandRefused(f"{node.name} was not removed: {outcome.name.lower()}")
+
+
+def call_remove_node(asked: LocalNode, leaving: LocalNode, line: TimeLine) -> None:
+    """Commit a removal with only thriftpy2 and the IDL, as any program can. The node then begins to leave."""
+    idl = thriftpy2.load(str(thrift_directory() / "cluster.thrift"))
+    node = idl.Node(leaving.ip, leaving.meta_port, 0, 0)
+    line.tell(f'>>> meta = make_client(TSMetaService, "{asked.ip}", {asked.meta_port})')
+    line.tell(f'>>> meta.removeNode(Node("{leaving.ip}", {leaving.meta_port}, 0, 0))')
+    ends_at_s = time.monotonic() + LEAVE_TIMEOUT_S
+    try:
+        with closing(make_client(idl.TSMetaService, asked.ip, asked.meta_port, timeout=CALL_TIMEOUT_MS)) as meta:
+            while (code := meta.removeNode(node)) == ASK_AGAIN and time.monotonic() < ends_at_s:
+                line.say(f"{code}: no result yet, so the call is repeated")
+                time.sleep(POLL_S)
+    except (TException, OSError) as error:
+        raise CommandRefused(f"removeNode has failed at {asked.name}: {error}") from error
+    if code != AGREE:
+        raise CommandRefused(f"removeNode returned {code} for {leaving.name}; cluster.thrift explains the codes")
+    line.tell(f"{code}: the removal is committed")
+
+
+def wait_for_exit(cluster: LocalCluster, node: LocalNode, line: TimeLine) -> None:
+    """Wait until a removed node has handed its data over, and has exited by itself."""
+    assert node.process is not None, "the scene has started every node"
+    try:
+        status = node.process.wait(LEAVE_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        raise CommandRefused(f"{node.name} still runs {LEAVE_TIMEOUT_S:.0f} s after its removal") from None
+    if status != 0:
+        raise CommandRefused(f"{node.name} was removed, but exited with status {status}: {last_output(node)}")
+    cluster.forget(node)
+    line.tell(f"{node.name} has handed its data over, and exited")
+
+
+def show_shares(cluster: LocalCluster, line: TimeLine, *, are_even: bool = True) -> None:
+    """Wait until nothing moves, and show how much of the data each node has."""
+    cluster.wait_until_ready()
+    report = cluster.nodes[0].report()
+    shares = {node.name: report.share_of(NodeId(node.identifier or 0)) for node in cluster.nodes}
+    line.tell("share of the data: " + ", ".join(f"{name} {share:.0%}" for name, share in shares.items()))
+    if are_even and not all(abs(share / mean(shares.values()) - 1) <= UNEVEN for share in shares.values()):
+        raise CommandRefused("the database is not spread evenly")
