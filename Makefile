@@ -1,8 +1,8 @@
-# What a machine needs: Python 3.11 or later, make, and a package index for the first installation.
-#   make run [SCENE=name] [KEEP=1]   the main job: a cluster on real data, a node lost and back, every point compared;
+# What a machine needs: Python 3.11 or later with venv, make, and a package index for the first installation.
+#   make run [SCENE=name] [KEEP=1]   the main job: real data, a crash, addNode and removeNode, and every point compared;
 #                                    SCENE=grow-shrink: nodes join, leave and die; SCENE=disaster: backup and restore;
 #                                    SCENE=two-sites: a pipe over a link that fails
-#   make test                        what a newcomer runs: all tests but the slow ones (about 3 minutes on 2 cores)
+#   make test                        what a newcomer runs: all tests but the slow ones
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
 #   make test-scenes                 all fixed scenes of the simulator: before a change of consensus, storage or membership
 #   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml, docs/reference.md

@@ -36,7 +36,8 @@ install_all() { # MORE_PROGRAMS...; the Python packages are installed meanwhile.
     javac=default-jdk-headless mvn=maven curl=curl mosquitto_passwd=mosquitto psql=postgresql-client \
     systemd-analyze=systemd node=nodejs npm=npm strace=strace "$@" &
   local programs=$! status=0
-  make .venv/.has-interop || status=1
+  # Each target installs its further extras itself. With all of them here, a missing one would go unnoticed.
+  make .venv/.has-test || status=1
   wait "$programs" && return "$status"
 }
 export -f install_programs install_all
