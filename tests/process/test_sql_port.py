@@ -203,7 +203,7 @@ import duckdb
 
 engine = duckdb.connect(config={"autoinstall_known_extensions": False})
 attempts = {
-    "read": lambda: engine.execute(f"FROM read_text('{directory}/secret.txt')").fetchall(),
+    "read": lambda: engine.execute(f"SELECT content FROM read_text('{directory}/secret.txt')").fetchall(),
     "write": lambda: engine.execute(f"COPY (SELECT 1) TO '{directory}/new.csv'"),
     "attach": lambda: engine.execute(f"ATTACH '{directory}/new.duckdb'"),
     "delete": (directory / "secret.txt").unlink,
