@@ -73,8 +73,9 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_unconfigure() -> None:
-    """Otherwise DuckDB reports its frozen objects as leaks."""
+    """Frozen objects, and those that a callback of Hypothesis reaches, are never freed. DuckDB would report leaks."""
     gc.unfreeze()
+    gc.callbacks.clear()
 
 
 @pytest.fixture(autouse=True)
