@@ -49,12 +49,12 @@ help:
 
 # Debian and Ubuntu ship Python without the part of `venv` that installs pip.
 define CHECK_PYTHON
-@"$(PYTHON)" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
+@"$(1)" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
   echo "Python 3.11 or later is needed (set PYTHON=/path/to/python3)" >&2; \
   exit 1; }
-@"$(PYTHON)" -c 'import venv, ensurepip' 2>/dev/null || { \
-  package=$$("$(PYTHON)" -c 'import sys; print("python3.%d-venv" % sys.version_info.minor)'); \
-  echo "$(PYTHON) cannot make a virtual environment: it lacks venv or ensurepip." >&2; \
+@"$(1)" -c 'import venv, ensurepip' 2>/dev/null || { \
+  package=$$("$(1)" -c 'import sys; print("python3.%d-venv" % sys.version_info.minor)'); \
+  echo "$(1) lacks the module venv or ensurepip." >&2; \
   echo "On Debian and Ubuntu, run: sudo apt install $$package" >&2; \
   exit 1; }
 endef
@@ -65,18 +65,23 @@ define INSTALL
 endef
 
 which-python:
-	$(CHECK_PYTHON)
+	$(call CHECK_PYTHON,$(PYTHON))
 	@"$(PYTHON)" -c 'import os, sys; print(os.path.realpath(sys.executable))'
 
 $(BIN)/python:
-	$(CHECK_PYTHON)
+	$(call CHECK_PYTHON,$(PYTHON))
 	"$(PYTHON)" -m venv $(VENV)
 
-$(VENV)/.has-demo: pyproject.toml constraints.txt | $(BIN)/python
+# Whoever ran `python3 -m venv` by hand without ensurepip has an environment without pip.
+$(BIN)/pip: | $(BIN)/python
+	$(call CHECK_PYTHON,$(BIN)/python)
+	@test -e $@ || $(BIN)/python -m ensurepip --default-pip
+
+$(VENV)/.has-demo: pyproject.toml constraints.txt | $(BIN)/pip
 	$(call INSTALL,demo)
 	@touch $@
 
-$(VENV)/.has-test: pyproject.toml constraints.txt | $(BIN)/python
+$(VENV)/.has-test: pyproject.toml constraints.txt | $(BIN)/pip
 	$(call INSTALL,test)
 	@touch $@ $(VENV)/.has-demo
 
@@ -95,7 +100,7 @@ REVISION ?= 1
 
 # The wheels fit only the version of this Python. Older ones are deleted, because pip would choose the highest version.
 wheels:
-	$(CHECK_PYTHON)
+	$(call CHECK_PYTHON,$(PYTHON))
 	rm -rf $(DIST)/wheels
 	tools=$$(mktemp -d) && trap 'rm -rf "$$tools"' EXIT && "$(PYTHON)" -m venv "$$tools" && \
 	  "$$tools/bin/pip" wheel --quiet --disable-pip-version-check -c constraints.txt -w $(DIST)/wheels .

@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 import sys
+import venv
 
 import pytest
 
@@ -42,6 +43,16 @@ def test_a_missing_python_is_named(make, python):
 
     assert 2 == done.returncode
     assert done.stderr.startswith("Python 3.11 or later is needed")
+
+
+def test_an_environment_that_the_readmes_first_command_left_without_pip_is_completed(make, tmp_path):
+    venv.create(tmp_path / ".venv", with_pip=False, symlinks=True)
+    (tmp_path / "ensurepip.py").write_text("raise ModuleNotFoundError")
+    assert "apt install python3." in make("run").stderr
+
+    (tmp_path / "ensurepip.py").write_text("if __name__ == '__main__': open('.venv/bin/pip', 'w').close()")
+    assert 0 == make(".venv/bin/pip").returncode
+    assert (tmp_path / ".venv" / "bin" / "pip").exists()
 
 
 FAILING_VENV = """
