@@ -75,8 +75,9 @@ def run_scene(scene: str, parent: Path, data: Path = EXAMPLES, *, keep: bool = F
                 shutil.rmtree(directory / "cluster")
                 if not any(directory.iterdir()):
                     directory.rmdir()
-            else:
-                console.print(f"the logs of the nodes stay in {cluster.directory}", markup=False, soft_wrap=True)
+        if not good:
+            failure = f"the demo has failed; the logs of the nodes are in {cluster.directory}"
+            console.print(failure, style="bold red", markup=False, soft_wrap=True)
     return 0 if good else 1
 
 

@@ -4,10 +4,11 @@ import subprocess
 import time
 from contextlib import closing
 from statistics import mean
+from typing import Any
 
 import thriftpy2
 from thriftpy2.rpc import make_client
-from thriftpy2.thrift import TException
+from thriftpy2.thrift import TApplicationException, TException
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode, last_output
 from iotdb_cluster.client.admin.node_changes import (
@@ -58,17 +59,32 @@ def call_remove_node(asked: LocalNode, leaving: LocalNode, line: TimeLine) -> No
     node = idl.Node(leaving.ip, leaving.meta_port, 0, 0)
     line.tell(f'>>> meta = make_client(TSMetaService, "{asked.ip}", {asked.meta_port})')
     line.tell(f'>>> meta.removeNode(Node("{leaving.ip}", {leaving.meta_port}, 0, 0))')
-    ends_at_s = time.monotonic() + LEAVE_TIMEOUT_S
     try:
         with closing(make_client(idl.TSMetaService, asked.ip, asked.meta_port, timeout=CALL_TIMEOUT_MS)) as meta:
-            while (code := meta.removeNode(node)) == ASK_AGAIN and time.monotonic() < ends_at_s:
-                line.say(f"{code}: no result yet, so the call is repeated")
-                time.sleep(POLL_S)
+            code = _result_of_removal(meta, node, line)
     except (TException, OSError) as error:
         raise CommandRefused(f"removeNode has failed at {asked.name}: {error}") from error
     if code != AGREE:
         raise CommandRefused(f"removeNode returned {code} for {leaving.name}; cluster.thrift explains the codes")
     line.tell(f"{code}: the removal is committed")
+
+
+def _result_of_removal(meta: Any, node: Any, line: TimeLine) -> int:
+    """Repeat the call while another change runs, or while the meta group elects a leader."""
+    ends_at_s = time.monotonic() + LEAVE_TIMEOUT_S
+    while True:
+        try:
+            code: int = meta.removeNode(node)
+        except TApplicationException as error:
+            reason = error.message
+        else:
+            if code != ASK_AGAIN:
+                return code
+            reason = f"{code}: no result yet"
+        if time.monotonic() >= ends_at_s:
+            raise CommandRefused(f"removeNode has no result after {LEAVE_TIMEOUT_S:.0f} s: {reason}")
+        line.say(f"{reason}; the call is repeated")
+        time.sleep(POLL_S)
 
 
 def wait_for_exit(cluster: LocalCluster, node: LocalNode, line: TimeLine) -> None:

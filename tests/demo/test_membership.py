@@ -7,6 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 from rich.console import Console
+from thriftpy2.thrift import TApplicationException
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, remembered_nodes
 from iotdb_cluster.demo import membership
@@ -41,8 +42,9 @@ def test_a_node_that_cannot_be_asked_is_named(cluster, console):
         call_remove_node(cluster.nodes[0], cluster.nodes[2], TimeLine(console))
 
 
-def test_a_call_without_a_result_is_repeated(cluster, console, monkeypatch):
-    meta = Mock(removeNode=Mock(side_effect=[-10, -10, -1]))
+@pytest.mark.parametrize("first", [-10, TApplicationException(message="701 TIME_OUT: the leader has changed")])
+def test_a_call_without_a_result_is_repeated(cluster, console, monkeypatch, first):
+    meta = Mock(removeNode=Mock(side_effect=[first, -10, -1]))
     monkeypatch.setattr(membership, "make_client", Mock(return_value=meta))
     monkeypatch.setattr(membership, "POLL_S", 0)
 
