@@ -150,6 +150,9 @@ def timestamp_of(text: str, zone: tzinfo | None, precision: Precision = Precisio
             tzinfo=zone,
         )
     except ValueError as error:
+        # Python 3.14 words this error differently. The nodes of a cluster may run different versions.
+        if 1 <= int(month) <= 12 and not 1 <= int(day) <= monthrange(int(year), int(month))[1]:
+            raise BadTime("day is out of range for month") from None
         raise BadTime(str(error)) from None
     offset = local.utcoffset()
     if offset is None:
