@@ -16,6 +16,9 @@ from tests import ports
 
 pytest_plugins = ["tests.selection"]
 
+PERSONAL_VARIABLES = ("IOTDB_", "PG", "FORCE_COLOR", "NO_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE")
+"""The prefixes of the variables that configure this product, PostgreSQL's clients, and coloured output."""
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--shuffle", type=int, metavar="SEED", help="run the tests in the order that this seed gives")
@@ -30,8 +33,12 @@ def pytest_configure(config: pytest.Config) -> None:
     # Behind pytest's own redirections, so that a failed test shows it and no command's output holds it.
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.__stderr__))
     # No test finds the settings of whoever runs it.
-    for name in [name for name in os.environ if name.startswith("IOTDB_")]:
+    for name in [name for name in os.environ if name.startswith(PERSONAL_VARIABLES)]:
         del os.environ[name]
+    os.umask(0o022)
+    # Only a worker of xdist gets a fixed terminal size, because pytest's own output must fit the real terminal.
+    if hasattr(config, "workerinput"):
+        os.environ.update(COLUMNS="120", LINES="24")
     # Tests log in thousands of times. Their nodes, also those in other processes, make the cheapest hashes.
     os.environ["IOTDB_PASSWORD_HASH_ROUNDS"] = "1"
     # Sessions are in the time zone of the machine, and tests expect the same answers on all machines.

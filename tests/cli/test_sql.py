@@ -150,9 +150,10 @@ def test_the_first_statement_that_fails_ends_it(run: Callable[..., Result]) -> N
     assert "9" not in run("sql", "--format", "csv", "-e", "SELECT s FROM root.e.d WHERE time = 9").stdout
 
 
-def test_a_file_of_statements_and_a_picture(run: Callable[..., Result], tmp_path) -> None:
+def test_a_file_of_statements_and_a_picture(run: Callable[..., Result], tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
     picture, file = tmp_path / "p.png", tmp_path / "s.sql"
-    file.write_text(f"SELECT count(t) FROM root.s.d;\n\\plot {picture} SELECT t FROM root.s.d;\n\\q\nnonsense")
+    file.write_text(f"SELECT count(t) FROM root.s.d;\n\\plot {picture.name} SELECT t FROM root.s.d;\n\\q\nnonsense")
     done = run("sql", "-e", f"\\i {file}")
     assert (0, True) == (done.exit_code, "24" in done.stdout), done.output
     assert picture.read_bytes().startswith(b"\x89PNG")

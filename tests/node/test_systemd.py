@@ -1,5 +1,6 @@
 """The node and a service manager."""
 
+import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,7 +13,8 @@ from tests.nodes.rig import one_node
 @pytest.fixture(params=["file", "abstract"])
 def manager(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
     """Where the node reports to, as systemd gives it."""
-    path = str(tmp_path / "notify")
+    monkeypatch.chdir(tmp_path)  # The path of a Unix socket must be short.
+    path = f"/proc/{os.getpid()}/cwd/notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.bind("\0" + path if request.param == "abstract" else path)
         channel.settimeout(20)

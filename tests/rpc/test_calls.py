@@ -180,6 +180,15 @@ def test_what_a_handler_keeps_for_a_connection_can_go_when_it_ends() -> None:
         assert [[30]] == list(kept.values())
 
 
+def has_ipv6_loopback() -> bool:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
+@pytest.mark.skipif(not has_ipv6_loopback(), reason="IPv6 is turned off, as in many containers")
 def test_an_ipv6_address_serves_as_well() -> None:
     with serving(host="::1") as server, RawCaller(server) as caller:
         assert 6 == caller.call(6)
