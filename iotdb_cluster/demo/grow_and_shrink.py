@@ -83,7 +83,7 @@ def _shrink(cluster: LocalCluster, line: TimeLine) -> None:
         raise CommandRefused("nobody says who leads the meta group")
     with line.step(f"{leader.name}, the meta leader, is removed"):
         remove_node(cluster, leader, line)
-        wait_for_exit(cluster, leader, line)
+        wait_for_exit(cluster, leader, line, STOP_TIMEOUT_S)
         show_shares(cluster, line)
     lost = cluster.nodes[0]
     with line.step(f"{lost.name} is killed with SIGKILL"):

@@ -87,13 +87,13 @@ def _result_of_removal(meta: Any, node: Any, line: TimeLine) -> int:
         time.sleep(POLL_S)
 
 
-def wait_for_exit(cluster: LocalCluster, node: LocalNode, line: TimeLine) -> None:
+def wait_for_exit(cluster: LocalCluster, node: LocalNode, line: TimeLine, timeout_s: float = LEAVE_TIMEOUT_S) -> None:
     """Wait until a removed node has handed its data over, and has exited by itself."""
     assert node.process is not None, "the scene has started every node"
     try:
-        status = node.process.wait(LEAVE_TIMEOUT_S)
+        status = node.process.wait(timeout_s)
     except subprocess.TimeoutExpired:
-        raise CommandRefused(f"{node.name} still runs {LEAVE_TIMEOUT_S:.0f} s after its removal") from None
+        raise CommandRefused(f"{node.name} still runs {timeout_s:.0f} s after its removal") from None
     if status != 0:
         raise CommandRefused(f"{node.name} was removed, but exited with status {status}: {last_output(node)}")
     cluster.forget(node)
