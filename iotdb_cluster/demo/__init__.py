@@ -1,1 +1,1 @@
-"""The main job: load real data into a local cluster, lose a node meanwhile, and compare every point."""
+"""The main job: load real data into a local cluster, lose, add and remove nodes, and compare every point."""

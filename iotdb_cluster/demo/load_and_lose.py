@@ -7,7 +7,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
 
-from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.membership import add_node, call_remove_node, show_shares, wait_for_exit
 from iotdb_cluster.demo.questions import ask_in_sql
@@ -31,14 +31,13 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
         cluster.wait_until_ready()
     with line.step(f"a year of weather is loaded for each of {len(sites)} sites"):
         _spread(cluster, sites, line)
-        _load(cluster, Loader(sites, cluster.nodes), line, console)
+        restarted = _load(cluster, Loader(sites, cluster.nodes), line, console)
 
-    # The first node stays, because a cluster that is kept has its default ports there.
-    first, last = cluster.nodes[0], cluster.nodes[-1]
+    leaving = node_to_remove(cluster.nodes, restarted)
     add_node(cluster, line)
-    with line.step(f"{last.name} is removed by a plain thriftpy2 client"):
-        call_remove_node(first, last, line)
-        wait_for_exit(cluster, last, line)
+    with line.step(f"{leaving.name} is removed by a plain thriftpy2 client"):
+        call_remove_node(cluster.nodes[0], leaving, line)
+        wait_for_exit(cluster, leaving, line)
         show_shares(cluster, line, are_even=False)
 
     with line.step("every point is read from every node, and compared with the files"):
@@ -49,6 +48,11 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
     are_answers_right = ask_in_sql(cluster.nodes, sites, console)
     console.print("\nafter a crash, addNode and removeNode:")
     return tell_verdict(comparisons, console) and are_answers_right
+
+
+def node_to_remove(nodes: list[LocalNode], restarted: LocalNode) -> LocalNode:
+    """The restarted node stays, so that its points are compared. So does the first, which has the default ports."""
+    return next(node for node in reversed(nodes[1:]) if node is not restarted)
 
 
 def _spread(cluster: LocalCluster, sites: list[Site], line: TimeLine) -> None:
@@ -62,8 +66,8 @@ def _spread(cluster: LocalCluster, sites: list[Site], line: TimeLine) -> None:
     line.tell("sites in each data group: " + ", ".join(str(held[header]) for header in headers))
 
 
-def _load(cluster: LocalCluster, loader: Loader, line: TimeLine, console: Console) -> None:
-    """Load everything; kill the node that leads most groups half way, and start it again."""
+def _load(cluster: LocalCluster, loader: Loader, line: TimeLine, console: Console) -> LocalNode:
+    """Load everything; kill the node that leads most groups half way, and start it again. Returns that node."""
     columns = (TextColumn(INDENT + "{task.description}"), BarColumn(), MofNCompleteColumn())
     with Progress(*columns, console=console) as progress:
         task = progress.add_task("tablets", total=loader.total)
@@ -86,6 +90,7 @@ def _load(cluster: LocalCluster, loader: Loader, line: TimeLine, console: Consol
     longest, site = loader.longest_wait_s(lost_at_s)
     line.tell(f"the longest wait of a write was {longest:.2f} s, for {site}")
     line.tell(f"the longest time without any write was {loader.longest_silence_s(lost_at_s):.2f} s")
+    return lost
 
 
 def _led_groups(report: Report) -> int:

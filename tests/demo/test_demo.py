@@ -200,6 +200,11 @@ def test_a_writer_that_fails_ends_the_job(sites, monkeypatch):
 # ---- growing and shrinking
 
 
+@pytest.mark.parametrize("restarted", NODES, ids=lambda node: node.name)
+def test_the_node_that_crashed_stays_for_the_comparison(restarted):
+    assert load_and_lose.node_to_remove(NODES, restarted) not in (NODES[0], restarted)
+
+
 def test_the_time_line_shows_the_longest_wait_in_each_step():
     console = Console(width=120, record=True, file=io.StringIO())
     line = TimeLine(console)
