@@ -51,8 +51,10 @@ def test_every_dependency_has_a_lower_bound_and_a_pin():
     assert set() == {canonicalize_name(each.name) for each in REQUIREMENTS} - set(map(canonicalize_name, pins))
 
 
-@pytest.mark.parametrize(("name", "untested"), [("sqlglot", "{0}.{1}.{2}.1"), ("duckdb", "{0}.{3}.0")])
-def test_the_libraries_that_decide_results_of_sql_are_bound_to_tested_releases(name, untested):
+@pytest.mark.parametrize(
+    ("name", "untested"), [("sqlglot", "{0}.{1}.{2}.1"), ("duckdb", "{0}.{3}.0"), ("paho-mqtt", "{0}.{3}.0")]
+)
+def test_the_libraries_whose_changes_could_go_unnoticed_are_bound_to_tested_releases(name, untested):
     (requirement,) = [each for each in REQUIREMENTS if each.name == name]
     tested = Version(re.search(rf"(?m)^{name}==(.*)", (PROJECT / "constraints.txt").read_text())[1])
     assert tested in requirement.specifier
