@@ -4,6 +4,7 @@
 #                                    SCENE=two-sites: a pipe over a link that fails
 #   make test                        what a newcomer runs: all tests but the slow ones
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
+#   make coverage [TESTS=tests/pipe] [MARKS=process]   which lines the tests never reach, in build/coverage/html
 #   make test-scenes                 all fixed scenes of the simulator: before a change of consensus, storage or membership
 #   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml, docs/reference.md
 #   make test-process [LONG=1]       real node processes, a browser, the wheel; LONG=1: the long ones instead
@@ -34,13 +35,15 @@ WORKERS ?= 2
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 LENGTH = $(if $(LONG),long,not long)
 FIRST ?= 1
+TESTS ?= tests
+MARKS ?= not process and not long
 SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 
 # A failed `python -m venv` leaves a bin/python without pip.
 .DELETE_ON_ERROR:
 .PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
-  test-searches test-shuffled bench bench-queries bench-history bench-moves bench-peers clean
+  test-searches test-shuffled coverage bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -132,6 +135,16 @@ test-seeds: $(VENV)/.has-test
 # Scenes share no fixtures, so a worker that is done takes some from the other one.
 test-scenes: $(VENV)/.has-test
 	$(PYTEST) -m "not search" tests/sim -n $(WORKERS) --dist worksteal --durations=10
+
+# There is no threshold: read the report for error paths without a test. It is written even if a test fails.
+coverage: $(VENV)/.has-test
+	rm -rf build/coverage
+	$(BIN)/python -m coverage run -m pytest -m "$(MARKS)" $(PARALLEL) $(TESTS); \
+	  status=$$?; \
+	  $(BIN)/python -m coverage combine --quiet && \
+	  $(BIN)/python -m coverage report && \
+	  $(BIN)/python -m coverage html && \
+	  exit $$status
 
 lint: $(VENV)/.has-test
 	$(BIN)/ruff format --check .
