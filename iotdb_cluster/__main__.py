@@ -16,13 +16,13 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
-from iotdb_cluster.journald import print_error
-from iotdb_cluster.machine_memory import read_memory
-from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.node.memory_defaults import lowered_defaults
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.journald import print_error
+from iotdb_cluster.system.machine_memory import read_memory
+from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.identity import NodeId
 
 POLL_S = 0.5

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from iotdb_cluster.client.local_time import local_time_zone
-from iotdb_cluster.journald import print_error
+from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.types.time_zones import normalised
 
 ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration directory.")]

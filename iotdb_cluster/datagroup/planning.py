@@ -20,12 +20,12 @@ from iotdb_cluster.errors import (
     Unsupported,
     ValueRefused,
 )
-from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.payloads.entries import decode_close_file
 from iotdb_cluster.payloads.generations import named_generations, of_generations
 from iotdb_cluster.payloads.moves import in_slots, named_slots
 from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.replication.waiting import Outcome
+from iotdb_cluster.system.large_requests import turn_of
 from iotdb_cluster.timeseries.schema.tree import DeviceKinds, device_kinds
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided

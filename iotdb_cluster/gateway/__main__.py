@@ -17,9 +17,9 @@ from iotdb_cluster.client.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.gateway.process import GatewayProcess
 from iotdb_cluster.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
-from iotdb_cluster.journald import LogHandler, is_journal, print_error, with_priority
-from iotdb_cluster.machine_memory import read_memory
-from iotdb_cluster.text_log import text_renderers
+from iotdb_cluster.system.journald import LogHandler, is_journal, print_error, with_priority
+from iotdb_cluster.system.machine_memory import read_memory
+from iotdb_cluster.system.text_log import text_renderers
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.sizes import MIB

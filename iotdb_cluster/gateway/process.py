@@ -12,7 +12,7 @@ from iotdb_cluster.gateway.app import application
 from iotdb_cluster.gateway.connections import limited_protocol, with_tls
 from iotdb_cluster.gateway.requests import Gateway
 from iotdb_cluster.gateway.settings import GatewaySettings
-from iotdb_cluster.open_files import allow_open_files
+from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.types.identity import address_text
 
 log = structlog.get_logger()

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-from iotdb_cluster.journald import with_priority
+from iotdb_cluster.system.journald import with_priority
 
 LINE_MAX_BYTES = 64 * 1024
 

@@ -11,10 +11,10 @@ import structlog
 from structlog.typing import Processor
 
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.journald import LogHandler
-from iotdb_cluster.new_files import make_directories
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.text_log import text_renderers
+from iotdb_cluster.system.journald import LogHandler
+from iotdb_cluster.system.new_files import make_directories
+from iotdb_cluster.system.text_log import text_renderers
 from iotdb_cluster.types.sizes import MIB
 
 

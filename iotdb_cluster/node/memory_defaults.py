@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from typing import Any
 
-from iotdb_cluster.machine_memory import Memory
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.machine_memory import Memory
 
 
 def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:

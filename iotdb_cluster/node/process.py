@@ -19,7 +19,6 @@ from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.journal import Journal
 from iotdb_cluster.logstore.settings import JournalSettings
-from iotdb_cluster.machine_memory import LargeQueries, read_memory
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
@@ -32,7 +31,6 @@ from iotdb_cluster.node.sql_port import SqlPortSupervisor
 from iotdb_cluster.node.systemd import notify, send_watchdog_messages
 from iotdb_cluster.node.threads import Background, Shutdown, Turns
 from iotdb_cluster.node.transport import PeerTransport
-from iotdb_cluster.open_files import allow_open_files
 from iotdb_cluster.pending import drive
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.requests.clients import Clients
@@ -47,6 +45,8 @@ from iotdb_cluster.services.pipes import PipeService
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings, new_secret
+from iotdb_cluster.system.machine_memory import LargeQueries, read_memory
+from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.identity import NodeId

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from iotdb_cluster.journald import is_journal
 from iotdb_cluster.node.child_log import copy_log
+from iotdb_cluster.system.journald import is_journal
 from iotdb_cluster.types.child_environment import child_environment
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.report import ProcessReport

@@ -6,8 +6,8 @@ from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
-from iotdb_cluster.machine_memory import LargeQueries
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.old_wording import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.sizes import MIB

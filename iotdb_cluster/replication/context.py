@@ -5,11 +5,11 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.machine_memory import LargeQueries
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.replication.peers import Peers
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.passwords import Hasher

@@ -13,12 +13,12 @@ import structlog
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import ErrorKind, Fault, RequestError, StatusCode
-from iotdb_cluster.large_requests import turn_of
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import drive
 from iotdb_cluster.rpc.frames import HEAD_BYTES, MessageRefused
 from iotdb_cluster.rpc.other_clients import SERVICE_SEPARATOR, call_inside, unknown_method, with_protocol_advice
-from iotdb_cluster.switch_interval import SHORT_INTERVAL
+from iotdb_cluster.system.large_requests import turn_of
+from iotdb_cluster.system.switch_interval import SHORT_INTERVAL
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.wire.codec import ApplicationError, Call, Codec
 from iotdb_cluster.wire.header import Header, MessageKind, Protocol

@@ -11,7 +11,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from iotdb_cluster.node.logging import set_up_logging
-from iotdb_cluster.open_files import allow_open_files
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.confinement import (
     NETWORK_VERSION,
@@ -22,6 +21,7 @@ from iotdb_cluster.standard_sql.confinement import (
     pin,
 )
 from iotdb_cluster.standard_sql.node_address import NodeAddress
+from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 

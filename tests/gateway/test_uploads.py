@@ -13,7 +13,7 @@ from iotdb_cluster.client import cluster_secrets
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.gateway.console import import_process, imports, uploads
-from iotdb_cluster.machine_memory import Memory
+from iotdb_cluster.system.machine_memory import Memory
 from tests.certificates import as_settings, issued
 from tests.environments import NEEDED, SECRET, SECRETS, lacking, names_with_secret
 from tests.gateway.rig import ROOT, Http, gateway

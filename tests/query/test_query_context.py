@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.machine_memory import LargeQueries, Memory
 from iotdb_cluster.query.context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.machine_memory import LargeQueries, Memory
 from iotdb_cluster.types.sizes import MIB
 from tests.nodes.clocks import HandClock
 

@@ -24,9 +24,9 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
 from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
-from iotdb_cluster.new_files import make_directories, sync_directory
 from iotdb_cluster.node.config import load, sql_port_notice
 from iotdb_cluster.settings import SeedNode, Settings, seed_nodes_text
+from iotdb_cluster.system.new_files import make_directories, sync_directory
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import client_addresses, files_in, load
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.new_files import write_file
 
 
 def client_variables(settings: Settings) -> dict[str, str]:

@@ -28,12 +28,12 @@ from iotdb_cluster.client.cluster_secrets import remember_configuration, remembe
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.identity import IdentityStore
-from iotdb_cluster.new_files import make_directories, write_file
 from iotdb_cluster.node import gateway
 from iotdb_cluster.node.config import load
 from iotdb_cluster.node.supervisor import log_kept
 from iotdb_cluster.rpc.listener import is_outgoing
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
+from iotdb_cluster.system.new_files import make_directories, write_file
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.wording import counted
 

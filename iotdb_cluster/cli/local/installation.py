@@ -15,9 +15,9 @@ from iotdb_cluster.cli.local.systemd_units import (
     unit_text,
 )
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.new_files import make_directories, sync_directory, write_file
 from iotdb_cluster.node.config import files_in, load
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.new_files import make_directories, sync_directory, write_file
 
 ROOT_VARIABLE = "IOTDB_INSTALL_ROOT"
 """Names a directory that stands for `/`. The command then only writes files, and they belong to its own user."""

@@ -27,10 +27,10 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
 from iotdb_cluster.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE
-from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import Configuration, load
 from iotdb_cluster.node.config_text import with_settings
 from iotdb_cluster.settings import SeedNode, Settings, host_fault, is_loopback, new_secret, seed_nodes_text
+from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.zones import zone_of

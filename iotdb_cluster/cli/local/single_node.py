@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from iotdb_cluster.new_files import write_file
 from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
+from iotdb_cluster.system.new_files import write_file
 
 CONFIGURED = Path("conf")
 DIRECTORY = ".iotdb-cluster"

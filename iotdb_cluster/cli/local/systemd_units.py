@@ -4,7 +4,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from iotdb_cluster.new_files import write_file
+from iotdb_cluster.system.new_files import write_file
 
 NODE_UNIT = "iotdb-cluster.service"
 UNITS = (NODE_UNIT, "iotdb-mqtt@.service", "iotdb-pipe@.service", "iotdb-backup.service", "iotdb-backup.timer")

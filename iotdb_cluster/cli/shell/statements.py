@@ -17,8 +17,8 @@ from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.import_export.exporter.formats import PARQUET, WRITERS
 from iotdb_cluster.import_export.guard import guarded_tables
-from iotdb_cluster.new_files import synced
 from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.system.new_files import synced
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.wording import plural
 

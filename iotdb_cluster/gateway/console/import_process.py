@@ -14,7 +14,7 @@ from typing import IO
 import structlog
 
 from iotdb_cluster.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
-from iotdb_cluster.machine_memory import read_memory
+from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.types.child_environment import child_environment
 
 log = structlog.get_logger()

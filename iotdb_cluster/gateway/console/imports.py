@@ -17,7 +17,7 @@ from iotdb_cluster.gateway.console.import_task import Event, ImportTask
 from iotdb_cluster.gateway.console.uploads import Upload, Uploads, require_write_privilege
 from iotdb_cluster.gateway.requests import Call, HttpRefused, StreamedResponse
 from iotdb_cluster.gateway.rest.bodies import json_of
-from iotdb_cluster.machine_memory import read_memory
+from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.types.gateway_proof import forwarded_for
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.sizes import MIB

@@ -21,9 +21,9 @@ from iotdb_cluster.import_export.exporter.formats import CSV, PARQUET, WRITERS, 
 from iotdb_cluster.import_export.exporter.mixed_types import split_by_types
 from iotdb_cluster.import_export.guard import guarded_tables
 from iotdb_cluster.import_export.tool_form import write_tool_csv
-from iotdb_cluster.new_files import make_directories, sync_directory, sync_file, synced, write_file
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_text
+from iotdb_cluster.system.new_files import make_directories, sync_directory, sync_file, synced, write_file
 from iotdb_cluster.types.paths import split_series, stored_path
 from iotdb_cluster.types.precision import Precision
 

@@ -21,7 +21,7 @@ from iotdb_cluster.import_export.importer.layout import ImportOptions, printable
 from iotdb_cluster.import_export.importer.line_file import LineFile, Piece
 from iotdb_cluster.import_export.importer.reader import Reader, Rows, Values, all_rows
 from iotdb_cluster.import_export.importer.sources.table import BadRow, ignore_row
-from iotdb_cluster.new_files import write_file
+from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.wording import counted
 
 STATE_SUFFIX = ".import-state"
