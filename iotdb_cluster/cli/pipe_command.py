@@ -88,15 +88,18 @@ def pipe(
             check_pipe_name(name)
             if verify and (once or adopt):
                 raise CommandRefused("--verify changes nothing, so it takes neither --once nor --adopt")
-            source_path, target_path = stored_path(database), stored_path(target or database)
+            source_path = stored_path(database)
+            target_path = stored_path(target or database)
             for path in (source_path, target_path):
                 check_database(path)
-            nodes, timer = _centre_nodes(to), Timer()
+            nodes = _centre_nodes(to)
+            timer = Timer()
             addresses = ",".join(map(address_text, nodes))
             options = PipeOptions(name, source_path, addresses, target_path, _interval(every), deletes)
             # The flags and variables for TLS without "to" are those of the edge.
             files = {"ca_file": to_ca_file, "cert_file": to_cert_file, "key_file": to_key_file}
-            has_tls, pace = to_tls or any(files.values()), Pace(timer, max_kbit)
+            has_tls = to_tls or any(files.values())
+            pace = Pace(timer, max_kbit)
             if has_tls:
                 Certificates(*files.values()).contexts()  # A file that cannot be loaded is no reason to wait.
             edge = Side("at the edge", client_nodes(node), user, password, source_path, Pace(timer))
@@ -145,7 +148,8 @@ def _send(centre: Side, sender: PipeSender) -> None:
             complain(f"the edge keeps unsent points for this pipe, until you run DROP PIPE {quoted(sender.pipe.name)}")
         sys.exit(REFUSED_STATUS if isinstance(error, PipeRefused) else 1)
     sender.end(None)
-    counts, kilobytes = sender.counts, centre.pace.link_bytes / 1_000
+    counts = sender.counts
+    kilobytes = centre.pace.link_bytes / 1_000
     deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""
     say(f"sent {counts.points:,} points in {kilobytes:,.0f} kB{deleted}")
     if counts.expired_points:

@@ -20,7 +20,8 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 LEASE_MS = 45_000
 """A second sender may take over when the first one has made no step for so long."""
 
-_LAG_RANGE_MS, _LOSS_COUNT_RANGE = (0, 1 << 53), (0, (1 << 31) - 1)
+_LAG_RANGE_MS = (0, 1 << 53)
+_LOSS_COUNT_RANGE = (0, (1 << 31) - 1)
 
 
 def _read_number(reader: PayloadReader, name: str, bounds: tuple[int, int]) -> int:
@@ -47,9 +48,14 @@ class PipeOptions(NamedTuple):
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "PipeOptions":
-        name, database, centre, target = (reader.text() for _ in range(4))
-        interval_ms = _read_number(reader, "the interval", INTERVAL_RANGE_MS)
-        return cls(name, database, centre, target, interval_ms, reader.boolean())
+        return cls(
+            name=reader.text(),
+            database=reader.text(),
+            centre=reader.text(),
+            target=reader.text(),
+            interval_ms=_read_number(reader, "the interval", INTERVAL_RANGE_MS),
+            carries_deletes=reader.boolean(),
+        )
 
 
 class Sweep(NamedTuple):
@@ -230,7 +236,8 @@ class PipeView(NamedTuple):
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "PipeView":
-        database, now_ms = read_database(reader), reader.i64()
+        database = read_database(reader)
+        now_ms = reader.i64()
         outgoing = reader.each(lambda: Pipe.read(reader), 1)
         incoming = reader.each(lambda: IncomingPipe.read(reader), 1)
         return cls(database, now_ms, next(iter(outgoing), None), next(iter(incoming), None))

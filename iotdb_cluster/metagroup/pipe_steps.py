@@ -72,10 +72,18 @@ class PipeAdvanced(NamedTuple):
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "PipeAdvanced":
-        turn, sent, checked, without_surplus = Turn.read(reader), *(read_spans(reader) for _ in range(3))
-        losses, left_out, sweep = read_losses(reader), reader.text(), Sweep.read(reader)
-        takes, releases = reader.boolean(), reader.boolean()
-        return cls(turn, sent, checked, without_surplus, losses, left_out, sweep, takes, releases, reader.i64())
+        return cls(
+            turn=Turn.read(reader),
+            sent=read_spans(reader),
+            checked=read_spans(reader),
+            without_surplus=read_spans(reader),
+            losses=read_losses(reader),
+            left_out=reader.text(),
+            sweep=Sweep.read(reader),
+            takes=reader.boolean(),
+            releases=reader.boolean(),
+            at_ms=reader.i64(),
+        )
 
 
 class Linking(IntEnum):

@@ -82,7 +82,8 @@ class Pipes:
                 assert_never(step)
 
     def _opened(self, step: PipeOpened) -> Pipe:
-        name, database = step.options.name, step.options.database
+        name = step.options.name
+        database = step.options.database
         if step.may_create and self.find(name) is None:
             if len(self.outgoing) >= OUTGOING_MAX:
                 raise PipeRefused(f"the edge has {OUTGOING_MAX} pipes, which is the limit: DROP PIPE removes one")
@@ -108,7 +109,8 @@ class Pipes:
         return pipe
 
     def _after_checkpoint(self, step: PipeAccepted) -> "Pipes":
-        new, target = step.pipe, step.pipe.target
+        new = step.pipe
+        target = step.pipe.target
         old = self.writer_of(target.path)
         if target.id in (new.source.id, *new.origins):
             raise PipeRefused(
@@ -131,16 +133,19 @@ class Pipes:
     def after_changes(self, step: PointsChanged) -> "Pipes":
         """A data group reports all times when it begins to record. That is no proof that any point has changed."""
         unknown = [span for span in step.spans if span == ALL_TIMES]
-        known, changed = [span for span in step.spans if span != ALL_TIMES], []
+        known = [span for span in step.spans if span != ALL_TIMES]
+        changed = []
         for pipe in self.readers_of(step.database):
             carried = [span for span in known if pipe.options.carries_deletes or not span.deleted]
-            changes, checks = pipe.changes.with_changes(carried), pipe.checks.with_changes(unknown)
+            changes = pipe.changes.with_changes(carried)
+            checks = pipe.checks.with_changes(unknown)
             changed.append(pipe._replace(changes=changes, checks=checks))
         return self._with(changed)
 
     def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> "Pipes":
         """Record what the expiry costs. Raises `PlanOutdated` if it should cost nothing, but a pipe has new work."""
-        before, changed = dict(allowed_before), []
+        before = dict(allowed_before)
+        changed = []
         ranges = {Span(expired_for(rule, before) + 1, time) for rule, time in step.expiry.allowed}
         cuts = sorted(cut for cut in ranges if cut.first <= cut.last)
         for pipe in self.readers_of(step.expiry.database):
@@ -176,14 +181,17 @@ class Pipes:
 
 
 def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
-    changes, checks = pipe.changes.without(step.sent), pipe.checks.without(step.checked)
-    delivered_ms, taken_at_ms = pipe.delivered_ms, pipe.taken_at_ms
+    changes = pipe.changes.without(step.sent)
+    checks = pipe.checks.without(step.checked)
+    delivered_ms = pipe.delivered_ms
+    taken_at_ms = pipe.taken_at_ms
     if not (changes.taken or checks.taken):
         delivered_ms = taken_at_ms
     if pipe.left_out and step.left_out != pipe.left_out:
         # The centre may take a series now that it has never got.
         checks = checks.with_taken([ALL_TIMES])
-    changes, checks = (backlog.after_step(LEAST_TIME, takes=step.takes) for backlog in (changes, checks))
+    changes = changes.after_step(LEAST_TIME, takes=step.takes)
+    checks = checks.after_step(LEAST_TIME, takes=step.takes)
     if step.takes:
         taken_at_ms = step.at_ms
         if not (changes.taken or checks.taken):
@@ -209,7 +217,9 @@ def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
 
 
 def _linked(pipe: Pipe, step: PipeLinked) -> Pipe:
-    link, changes, checks = pipe.link, pipe.changes, pipe.checks
+    link = pipe.link
+    changes = pipe.changes
+    checks = pipe.checks
     if step.linking is not Linking.CONFIRMS:
         changes = changes.with_taken(span for span in link.unconfirmed if span.deleted)
         checks = checks.with_taken(span for span in link.unconfirmed if not span.deleted)

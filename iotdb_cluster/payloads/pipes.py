@@ -53,7 +53,8 @@ def encode_tally_request(request: TallyRequest) -> bytes:
 
 
 def read_tally_request(reader: PayloadReader) -> TallyRequest:
-    database, scopes = read_database(reader), read_all(_read_scopes, reader.what, read_compressed(reader))
+    database = read_database(reader)
+    scopes = read_all(_read_scopes, reader.what, read_compressed(reader))
     return TallyRequest(database, scopes, reader.boolean(), reader.i64())
 
 
@@ -82,7 +83,9 @@ def encode_tallies(found: Tallies) -> bytes:
 
 
 def read_tallies(reader: PayloadReader) -> Tallies:
-    is_complete, deleted, refused = reader.boolean(), _read_expired(reader), _read_expired(reader)
+    is_complete = reader.boolean()
+    deleted = _read_expired(reader)
+    refused = _read_expired(reader)
     counts = reader.each(reader.i32, 4)
     if min(counts, default=-1) < 0:
         raise MalformedInput(f"{reader.what} lack a scope, or have a negative count")
@@ -93,7 +96,8 @@ def read_tallies(reader: PayloadReader) -> Tallies:
 
 def _read_tally_list(reader: PayloadReader, count: int) -> tuple[Tally, ...]:
     keys = PayloadReader(read_compressed(reader), reader.what)
-    devices, names = read_names(keys), read_names(keys)
+    devices = read_names(keys)
+    names = read_names(keys)
     if not count == len(devices) == len(names):
         raise MalformedInput(f"{count} tallies have {len(devices)} devices and {len(names)} measurements")
     checksums = np.frombuffer(reader.take(_CHECKSUM.itemsize * count), _CHECKSUM).tolist()
@@ -157,8 +161,10 @@ def _encode_measurement(one: Measurement) -> bytes:
 
 
 def _read_measurement(reader: PayloadReader) -> Measurement:
-    name, data_type = reader.text(), reader.ordinal(DataType, reader.u8())
-    encoding, compression = reader.ordinal(Encoding, reader.u8()), reader.ordinal(Compression, reader.u8())
+    name = reader.text()
+    data_type = reader.ordinal(DataType, reader.u8())
+    encoding = reader.ordinal(Encoding, reader.u8())
+    compression = reader.ordinal(Compression, reader.u8())
     return Measurement(name, data_type, encoding, compression, reader.each(lambda: (reader.text(), reader.text()), 8))
 
 

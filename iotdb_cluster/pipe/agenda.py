@@ -41,7 +41,8 @@ class Finished:
     def add(self, work: Work, outcome: Outcome) -> None:
         self.without_surplus += outcome.without_surplus
         if work is not Work.SWEEP:
-            (self.checked if work is Work.CHECK else self.sent).extend(outcome.done)
+            done = self.checked if work is Work.CHECK else self.sent
+            done.extend(outcome.done)
             # A sweep would list a loss again after the user has cleared it.
             self.losses += outcome.losses
 

@@ -87,11 +87,13 @@ class Comparison:
         for piece, scope, at_centre in zip(pieces, scopes, self._centre.tallies(scopes), strict=True):
             doubts += yield from self._by_devices(piece, scope, at_centre)
         while doubts:
-            asked, doubts = doubts[:SCOPES_MAX], doubts[SCOPES_MAX:]
-            # The edge is read last. So a point that it lacks was deleted after the centre had got it.
+            asked = doubts[:SCOPES_MAX]
+            doubts = doubts[SCOPES_MAX:]
             scopes = [doubt.scope for doubt in asked]
-            tables = [side.tallies(scopes, by_series=True) for side in (self._centre, self._edge)]
-            for doubt, at_centre, at_edge in zip(asked, *tables, strict=True):
+            centre_tables = self._centre.tallies(scopes, by_series=True)
+            # The edge is read last. So a point that it lacks was deleted after the centre had got it.
+            edge_tables = self._edge.tallies(scopes, by_series=True)
+            for doubt, at_centre, at_edge in zip(asked, centre_tables, edge_tables, strict=True):
                 doubts[:0] = yield from self._by_series(doubt, at_edge, at_centre)
 
     def _compared_times(self, piece: Piece) -> tuple[int, int]:
@@ -130,7 +132,8 @@ class Comparison:
         halves: list[_Doubt] = []
         if mixed:
             begin, end = times_of([tally for pair in mixed for tally in pair])
-            unequal, points = {mine.key for mine, _ in mixed}, sum(mine.points for mine, _ in mixed)
+            unequal = {mine.key for mine, _ in mixed}
+            points = sum(mine.points for mine, _ in mixed)
             if self._unequal_points and (begin == end or points <= self._unequal_points):
                 found += [Difference.of(Kind.UNEQUAL, mine) for mine, _ in mixed]
             elif begin == end or points + sum(theirs.points for _, theirs in mixed) <= READ_MAX_POINTS:
@@ -153,7 +156,8 @@ class Comparison:
         return wanted
 
     def _by_points(self, keys: set[SeriesKey], first: int, last: int) -> list[Difference]:
-        at_centre, at_edge = (_points_of(side, keys, first, last) for side in (self._centre, self._edge))
+        at_centre = _points_of(self._centre, keys, first, last)
+        at_edge = _points_of(self._edge, keys, first, last)
         self._edge.confirm()
         none = _Points(np.empty(0, TIME), np.empty(0, np.uint64))
         return [
@@ -165,7 +169,9 @@ def _sorted_out(
     at_edge: TallyTable, at_centre: TallyTable, keys: Iterable[SeriesKey]
 ) -> tuple[list[Tally], list[Tally], list[tuple[Tally, Tally]]]:
     """The tallies that only the edge has, those that only the centre has, and the pairs that differ."""
-    missing, surplus, mixed = [], [], []
+    missing = []
+    surplus = []
+    mixed = []
     for key in sorted(keys):
         if key not in at_centre:
             missing.append(at_edge[key])

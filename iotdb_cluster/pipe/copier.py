@@ -46,7 +46,10 @@ class Outcome:
 
 
 class Copier:
-    """`after_request` is called after each request of a long piece."""
+    """Compares time ranges of both sides, and sends the rows or removals that the centre needs.
+
+    It calls `after_request` after each request, so that the sender can renew its lease during a long piece.
+    """
 
     def __init__(self, edge: Side, centre: Side, schemas: SchemaCopy, after_request: Callable[[], None]) -> None:
         self._edge = edge
@@ -54,7 +57,8 @@ class Copier:
         self._schemas = schemas
         self._after_request = after_request
         self._pieces = Pieces(edge)
-        self._was_equal = False
+        self._may_grow = False
+        """True if the last piece was only a part of its span, and none of its points had to be sent."""
         self.holder = b""
         self.counts = Counts()
 
@@ -67,7 +71,8 @@ class Copier:
     def check(self, spans: Sequence[Span], link: Link) -> Outcome:
         """The sides may differ at these times, for no known reason. Nothing is removed."""
         pieces = self._next_pieces(spans)
-        outcome, kept = Outcome.of(pieces), [piece for piece in pieces if within(link.kept, piece.span)]
+        outcome = Outcome.of(pieces)
+        kept = [piece for piece in pieces if within(link.kept, piece.span)]
         if kept and link.is_adopted:
             own = self._add_missing(pieces, link, outcome)
         else:
@@ -94,19 +99,25 @@ class Copier:
 
     def _next_pieces(self, spans: Sequence[Span]) -> list[Piece]:
         """Small spans are handled together, because each call to the centre costs a round trip."""
-        points = self._centre.pace.piece_points * (_GROWTH_OF_EQUAL_PIECES if self._was_equal else 1)
-        points, pieces = min(points, TALLY_MAX_POINTS // 2), list[Piece]()
+        growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
+        max_points = min(growth * self._centre.pace.piece_points, TALLY_MAX_POINTS // 2)
+        pieces: list[Piece] = []
+        points = 0
         for span in spans:
-            pieces.append(self._pieces.first_of(span, points, self._selection_of(span)))
-            self._was_equal = pieces[-1].span != span
-            if self._was_equal or sum(piece.points for piece in pieces) > points // 2:
+            piece = self._pieces.first_of(span, max_points, self._selection_of(span))
+            pieces.append(piece)
+            points += piece.points
+            has_rest = piece.span != span
+            self._may_grow = has_rest
+            if has_rest or points > max_points // 2:
                 break
         return pieces
 
     def _selection_of(self, span: Span) -> Selection:
         if not span.deleted:
             return Selection(None, self._is_carried)
-        database, pattern = self._edge.database.path, Pattern.parse(span.deleted)
+        database = self._edge.database.path
+        pattern = Pattern.parse(span.deleted)
         names = {device: pattern.measurement_of(nodes_of(database + device)) for device in self._schemas.carried}
         matched = {device: name for device, name in names.items() if name is not None}
 
@@ -155,10 +166,14 @@ class Copier:
         own: tuple[Span, ...] = ()
         with self._outbox() as outbox:
             for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
-                sent, left = list[Difference](), list[Difference]()
+                sent: list[Difference] = []
+                left: list[Difference] = []
                 for each in batch:
                     stays = each.kind is Kind.SURPLUS or (each.kind is Kind.UNEQUAL and within(link.kept, each.span))
-                    (left if stays else sent).append(each)
+                    if stays:
+                        left.append(each)
+                    else:
+                        sent.append(each)
                 self._send(sent, outbox)
                 own = joined([*own, *(each.span for each in left)])
                 unequal = [(each, each.span) for each in left if each.kind is Kind.UNEQUAL]
@@ -183,7 +198,7 @@ class Copier:
         self._after_request()
         if not batch:
             return
-        self._was_equal = False
+        self._may_grow = False
         first, last = min(each.first for each in batch), max(each.last for each in batch)
         for scanned in self._edge.rows(sorted({each.device for each in batch}), first, last):
             outbox.add_rows(_with_cells(scanned, self._wanted_cells(scanned, batch)))

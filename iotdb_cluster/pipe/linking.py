@@ -10,7 +10,9 @@ _ADOPT = "start the sender once with --adopt. It then adds what the centre lacks
 
 def linking_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool) -> Linking:
     """Raises `PipeRefused` if the centre's points may stem from elsewhere, unless the user has allowed that."""
-    record, link, target = centre.incoming, pipe.link, current_path_text(centre.database.path)
+    record = centre.incoming
+    link = pipe.link
+    target = current_path_text(centre.database.path)
     is_same_target = link.target_id == centre.database.id
     if record is None:
         if not (is_same_target and link.checkpoint):

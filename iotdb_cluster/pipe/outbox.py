@@ -37,14 +37,17 @@ class Outbox:
         self._counts = counts
         self._after_request = after_request
         self._rows: list[DeviceRows] = []
-        self._points = self._size_bytes = 0
+        self._points = 0
+        self._size_bytes = 0
         self._removals: list[Removal] = []
 
     def add_rows(self, rows: DeviceRows) -> None:
-        if not len(rows := self._unexpired(rows)):
+        rows = self._unexpired(rows)
+        if not len(rows):
             return
         self._rows.append(rows)
-        self._points, self._size_bytes = self._points + rows.points, self._size_bytes + rows.size_bytes
+        self._points += rows.points
+        self._size_bytes += rows.size_bytes
         if self._points >= self._centre.pace.request_points or self._size_bytes >= _ROWS_MAX_BYTES:
             self._send_rows()
 
@@ -61,14 +64,17 @@ class Outbox:
             self._send_removals()
 
     def _send_removals(self) -> None:
-        removals, self._removals = self._removals, []
+        removals = self._removals
+        self._removals = []
         self._centre.remove(self._holder, removals)
         self._after_request()
 
     def _send_rows(self) -> None:
         rows = self._rows[0] if len(self._rows) == 1 else joined(self._rows)
         shares = self._centre.by_leader(rows) if self._centre.pace.is_worth_routing(self._points) else [(None, rows)]
-        self._rows, self._points, self._size_bytes = [], 0, 0
+        self._rows = []
+        self._points = 0
+        self._size_bytes = 0
         for route, share in shares:
             self._send_share(share, route)
 
@@ -92,7 +98,8 @@ class Outbox:
 
     def _requests_of(self, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
         """Each request has the size that the link allows when it is made."""
-        low, points = 0, rows.points
+        low = 0
+        points = rows.points
         while low < len(rows):
             fitting = min(self._centre.pace.request_points * len(rows) // points, CELLS_MAX // len(rows.columns))
             count = min(max(1, fitting), len(rows) - low)

@@ -7,7 +7,9 @@ from typing import NamedTuple
 
 REQUEST_S = 2.0
 """A request should occupy the link for so long. Then little is lost when the link fails."""
-FIRST_POINTS, LEAST_POINTS, MOST_POINTS = 20_000, 200, 500_000
+FIRST_POINTS = 20_000
+LEAST_POINTS = 200
+MOST_POINTS = 500_000
 FAST_POINTS = 100_000
 """A link that carries requests of this size has about a Mbit/s or more."""
 REQUESTS_OF_PIECE = 4

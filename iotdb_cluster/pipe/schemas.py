@@ -77,10 +77,9 @@ def _with_labels_of(mine: Measurement, theirs: Measurement) -> Measurement:
     def is_label(key: str) -> bool:
         return key == ALIAS or key.startswith((TAG, ATTRIBUTE))
 
-    props = [pair for pair in theirs.props if not is_label(pair[0])] + [
-        pair for pair in mine.props if is_label(pair[0])
-    ]
-    return replace(theirs, props=tuple(sorted(props)))
+    labels = [pair for pair in mine.props if is_label(pair[0])]
+    other_props = [pair for pair in theirs.props if not is_label(pair[0])]
+    return replace(theirs, props=tuple(sorted(other_props + labels)))
 
 
 def series_text(database: str, device: str, name: str) -> str:
@@ -118,10 +117,14 @@ class SchemaCopy:
     def refresh(self, holder: bytes) -> None:
         """Afterwards, `carried` or `left_out` has each series that the edge had before the call."""
         now_s = self._edge.pace.timer.now_s
-        version, begun_s = self._edge.version(), now_s()
+        version = self._edge.version()
+        begun_s = now_s()
         if version == self._version and begun_s < self._look_at_s:
             return
-        before, is_first, self._version = self._at_edge, self._version is None, None
+        before = self._at_edge
+        is_first = self._version is None
+        # If one of the following calls fails, the next refresh must look at both sides again.
+        self.forget()
         self._at_edge = self._edge.schema(before)
         self._look_at_s = now_s() + max(LOOK_S, (now_s() - begun_s) / _LOOK_SHARE)
         if is_first or self._at_edge is not before or self.left_out:
@@ -176,8 +179,10 @@ def _calls_of(wanted: PipeSchema) -> Iterator[PipeSchema]:
     for device, own in wanted.devices.items():
         if len(devices) >= _DEVICES_OF_CALL or (id(own) not in sizes and sum(sizes.values()) >= _MEASUREMENTS_OF_CALL):
             yield PipeSchema(devices)
-            devices, sizes = {}, {}
-        devices[device], sizes[id(own)] = own, len(own)
+            devices = {}
+            sizes = {}
+        devices[device] = own
+        sizes[id(own)] = len(own)
     yield PipeSchema(devices, wanted.tag_keys)
 
 

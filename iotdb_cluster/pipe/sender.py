@@ -42,7 +42,8 @@ STEP_S = LEASE_MS / 3_000
 """The sender renews its lease, and records its progress, at least this often."""
 CHECKPOINT_S = 60.0
 """The centre may serve hundreds of pipes, so each one enters its meta log only this often."""
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.5, 10.0
+FIRST_PAUSE_S = 0.5
+LONGEST_PAUSE_S = 10.0
 PROGRESS_S = 10.0
 NEAR_MS = 60_000
 _FINISHED_MAX = 256
@@ -84,11 +85,15 @@ class PipeSender:
         self._fresh: list[Span] = []
         self._sweep: DailySweep | None = None
         self._has_taken = False
-        self._has_lease = self._is_linked = False
+        self._has_lease = False
+        self._is_linked = False
         self._doubts = False
         """True if a write with an unknown outcome may still arrive."""
         self._logins_at_checkpoint = 0
-        self._stepped_at_s = self._checkpoint_at_s = self._logged_at_s = self._timer.now_s()
+        now_s = self._timer.now_s()
+        self._stepped_at_s = now_s
+        self._checkpoint_at_s = now_s
+        self._logged_at_s = now_s
         self._failure = ""
 
     @property
@@ -126,7 +131,8 @@ class PipeSender:
         """
         if self._view is None:
             return False
-        jobs, is_released = self._reachable_jobs(), False
+        jobs = self._reachable_jobs()
+        is_released = False
         if reason is not None:
             # A signal may have interrupted a call, whose answer would come next.
             self._edge.drop()
@@ -155,7 +161,8 @@ class PipeSender:
 
     def _open(self) -> None:
         self._has_lease = False
-        self._finished, self._fresh = Finished(), []
+        self._finished = Finished()
+        self._fresh = []
         # A sender that finds its pipe dropped must not bring it back.
         self._step(PipeOpened(self._options, self._holder, may_create=self._view is None))
         self._has_lease = True
@@ -172,7 +179,8 @@ class PipeSender:
             self._step(PipeLinked(self._turn(), linking, centre.database.id, number))
         self._copier.holder = self._random_bytes(8)
         self._checkpoint(centre.incoming, Linking.DOUBTS)
-        self._is_linked, self._may_adopt = True, False
+        self._is_linked = True
+        self._may_adopt = False
         if self.pipe.link.kept == (ALL_TIMES,) and not self._centre.count(Scope(*ALL_TIMES[:2]), 1)[0]:
             self._finished.without_surplus.append(ALL_TIMES)
         self._schemas.forget()
@@ -180,7 +188,8 @@ class PipeSender:
     def _checkpoint(self, expected: IncomingPipe | None, linking: Linking) -> None:
         """Store the next number at the centre, and then at the edge. A side that goes back in time loses it."""
         assert self._view is not None, "the pipe is open"
-        pipe, into_edge = self.pipe, self._view.incoming
+        pipe = self.pipe
+        into_edge = self._view.incoming
         record = IncomingPipe(
             name=pipe.name,
             target=self._centre.database,
@@ -194,12 +203,14 @@ class PipeSender:
             left_out=pipe.left_out,
             loss_count=len(pipe.losses),
         )
-        source, number = (b"", NO_RECORD) if expected is None else (expected.source.id, expected.checkpoint)
+        source = b"" if expected is None else expected.source.id
+        number = NO_RECORD if expected is None else expected.checkpoint
         self._centre.step(PipeAccepted(record, source, number))
         if self._centre.login_count != self._logins_at_checkpoint:
             linking = Linking.DOUBTS  # The centre may have been set back while the connection was lost.
         self._step(PipeLinked(self._turn(), linking, self._centre.database.id, record.checkpoint))
-        self._record, self._logins_at_checkpoint = record, self._centre.login_count
+        self._record = record
+        self._logins_at_checkpoint = self._centre.login_count
         self._checkpoint_at_s = self._timer.now_s()
 
     def _checkpoint_if_due(self) -> None:
@@ -275,7 +286,8 @@ class PipeSender:
         if task.work is Work.DELETE:
             carries = self._options.carries_deletes
             return self._copier.carry_deletes(task.spans, self.pipe.link) if carries else Outcome([*task.spans])
-        before, outcome = self.counts.points, self._copier.check(task.spans, self.pipe.link)
+        before = self.counts.points
+        outcome = self._copier.check(task.spans, self.pipe.link)
         if task.work is Work.SWEEP and self._sweep is not None:
             if self.counts.points > before:
                 log.info("pipe_sent_again", name=self._options.name, points=self.counts.points - before)
@@ -287,7 +299,8 @@ class PipeSender:
     # -- steps at the edge ---------------------------------------------------------------------------------------------
 
     def _advance(self, *, takes: bool = False, releases: bool = False, left_out: str | None = None) -> None:
-        finished, pipe = self._finished, self.pipe
+        finished = self._finished
+        pipe = self.pipe
         swept = self._sweep.end if self._sweep is not None and self._sweep.span is None else None
         step = PipeAdvanced(
             self._turn(),
@@ -303,7 +316,9 @@ class PipeSender:
         self._step(step)
         known = subtracted(pipe.changes.taken, finished.sent)
         self._fresh = subtracted(self.pipe.changes.taken, known) if takes else subtracted(self._fresh, finished.sent)
-        self._finished, self._sweep = Finished(), None if swept else self._sweep
+        self._finished = Finished()
+        if swept:
+            self._sweep = None
 
     def _step(self, step: PipeOpened | PipeAdvanced | PipeLinked) -> None:
         self._view = self._edge.step(step)
@@ -349,8 +364,9 @@ class PipeSender:
             self._centre.pace.after_failure()
             with suppress(RequestError):  # The pieces are compared again.
                 self._advance()
-        if error.message.partition(" (attempt")[0] != self._failure:
-            self._failure = error.message.partition(" (attempt")[0]
+        failure = error.message.partition(" (attempt")[0]
+        if failure != self._failure:
+            self._failure = failure
             log.warning("pipe_waits", name=self._options.name, reason=error.message)
         # A sender that waits for the lease is no fault of the pipe. The one that has the lease reports.
         if self._view is not None and (self._has_lease or error.code != ChangeRunning.code):

@@ -37,7 +37,8 @@ from iotdb_cluster.types.pipes import (
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.wire.codec import ApplicationError
 
-TIMEOUT_MS, LONGEST_TIMEOUT_MS = 30_000, 960_000
+TIMEOUT_MS = 30_000
+LONGEST_TIMEOUT_MS = 960_000
 _CALL_BYTES = 200
 """About what the frames, the names and the headers of TCP add to a call and its answer."""
 _CELL_BYTES = 9
@@ -113,7 +114,8 @@ class Side(Session):
 
     def tallies(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[TallyTable]:
         """The tallies of each scope, in as few calls as possible."""
-        totals, waiting = [TallyTable() for _ in scopes], list(enumerate(scopes))
+        totals = [TallyTable() for _ in scopes]
+        waiting = list(enumerate(scopes))
         while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
             asked = _first_scopes([scope for _, scope in waiting])
             found = self._count(TallyRequest(self.database, asked, by_series))
@@ -122,7 +124,8 @@ class Side(Session):
                     add_tallies(totals[place], tallies)
                 del waiting[: len(found.by_scope)]
                 continue
-            (place, (low, high, devices)), (begin, end) = waiting[0], times_of(found.by_scope[0])
+            place, (low, high, devices) = waiting[0]
+            begin, end = times_of(found.by_scope[0])
             middle = min((begin + end) // 2, high - 1)
             parts = (low, begin - 1), (begin, middle), (middle + 1, high)
             waiting[:1] = [(place, Scope(first, last, devices)) for first, last in parts]
@@ -136,7 +139,8 @@ class Side(Session):
         self, devices: Sequence[str], first: int, last: int, names: Sequence[str] | None = None
     ) -> Iterator[DeviceRows]:
         """The rows of sorted devices. Without the privilege there are none, so `confirm` or a `step` must follow."""
-        begin, begun_s = len(self.database.path), self.pace.timer.now_s()
+        begin = len(self.database.path)
+        begun_s = self.pace.timer.now_s()
         with self._labelled():
             for block in self.scan([self.database.path + device for device in devices], names, first, last):
                 self.pace.after_call(_CALL_BYTES + _CELL_BYTES * len(block) * (1 + len(block.columns)), begun_s)
@@ -167,7 +171,8 @@ class Side(Session):
 
     def _count(self, request: TallyRequest) -> Tallies:
         found = read_all(codec.read_tallies, "tallies", self._ask("pipeTallies", codec.encode_tally_request(request)))
-        self.deleted, self.refused = found.deleted, found.refused
+        self.deleted = found.deleted
+        self.refused = found.refused
         return found
 
     def _sender(self, holder: bytes) -> bytes:
@@ -189,7 +194,8 @@ class Side(Session):
     def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> bytes:
         def attempt(login: Login, timeout_ms: int) -> bytes:
             if login is not self._last_logins.get(failover):
-                self._last_logins[failover], self.login_count = login, self.login_count + 1
+                self._last_logins[failover] = login
+                self.login_count += 1
             begun_s = self.pace.timer.now_s()
             answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
             body = bytes(answer.body or b"")
@@ -200,7 +206,8 @@ class Side(Session):
             check(answer.status)
             return body
 
-        timeout_ms, begun_s = self._timeouts_ms.get(method, TIMEOUT_MS), self.pace.timer.now_s()
+        timeout_ms = self._timeouts_ms.get(method, TIMEOUT_MS)
+        begun_s = self.pace.timer.now_s()
         try:
             with self._labelled():
                 body = failover.run(attempt, repeatable=False, timeout_ms=timeout_ms)

@@ -59,7 +59,8 @@ class Verification:
             side.only_reads = True
             side.view(self._name)
         check_precisions(self._edge, self._centre)
-        of_schema, of_points = self._compare_schemas(), self._compare([ALL_TIMES], None)
+        of_schema = self._compare_schemas()
+        of_points = self._compare([ALL_TIMES], None)
         points = self._points
         if (of_schema or of_points) and self._wait_for_sender():
             of_schema = sorted(set(of_schema) & set(self._compare_schemas()))
@@ -70,7 +71,8 @@ class Verification:
     def _compare_schemas(self) -> list[str]:
         edge = self._edge.schema(PipeSchema())
         centre = self._centre.schema(edge)
-        differences, database = device_differences(edge, centre), self._edge.database.path
+        differences = device_differences(edge, centre)
+        database = self._edge.database.path
         self._names = {device: frozenset(name for name, _ in each.carried) for device, each in differences.items()}
         found = []
         for device, each in differences.items():
@@ -104,20 +106,24 @@ class Verification:
         return {key: findings[key] for key in sorted(findings, key=str) if findings[key].spans}
 
     def _differences(self, spans: Sequence[Span], devices: tuple[str, ...] | None) -> Iterator[list[Difference]]:
-        pieces, names = Pieces(self._edge), self._names
+        pieces = Pieces(self._edge)
+        names = self._names
         selection = Selection(devices, lambda device, name: name in names.get(device, ()))
         comparison = Comparison(self._edge, self._centre, with_surplus=self._with_surplus)
         for first, last, _ in spans:
             while first <= last:
                 piece = pieces.first_of(Span(first, last), TALLY_MAX_POINTS // 2, selection)
                 yield from comparison.differences([piece])
-                self._points, first = self._points + piece.points, piece.span.last + 1
+                self._points += piece.points
+                first = piece.span.last + 1
                 self._show(f"{self._points:,} points, up to {self._time_text(piece.span.last) or 'the end'}")
 
     def _wait_for_sender(self) -> bool:
         """True once a running sender has delivered all that the edge has now."""
-        timer, view = self._edge.pace.timer, self._edge.view(self._name)
-        since_ms, ends_at_s = view.now_ms, timer.now_s() + WAIT_MAX_S
+        timer = self._edge.pace.timer
+        view = self._edge.view(self._name)
+        since_ms = view.now_ms
+        ends_at_s = timer.now_s() + WAIT_MAX_S
         while view.outgoing is not None and view.outgoing.has_sender(view.now_ms) and timer.now_s() < ends_at_s:
             if view.outgoing.delivered_ms >= since_ms:
                 return True

@@ -29,7 +29,8 @@ class PipeService:
         check_database(path)
         call.permissions.require(READ_TIMESERIES, [path])
         if path not in state.databases:
-            above, below = state.database_of(path), state.databases_below(path)
+            above = state.database_of(path)
+            below = state.databases_below(path)
             if above or below:
                 raise PipeRefused(f"a pipe copies one whole database, but {path} overlaps with {above or below[0]}")
             if not creates:

@@ -27,7 +27,8 @@ def reason_of_loss(loss: Loss) -> str:
 
 def exact_time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
     """As `time_text`, but with the fraction of the second, if there is one. So it can name a single point."""
-    whole, rest = time_text(time, zone, precision), time % precision.per_second
+    whole = time_text(time, zone, precision)
+    rest = time % precision.per_second
     if whole is None or not rest:
         return whole
     return f"{whole[:_SECONDS_END]}.{str(precision.per_second + rest)[1:]}{whole[_SECONDS_END:]}"

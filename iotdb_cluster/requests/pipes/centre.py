@@ -42,7 +42,8 @@ async def create_target(call: PipeCall, writes: Writes, path: str) -> None:
 
 
 async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
-    pipe, session = step.pipe, call.session
+    pipe = step.pipe
+    session = call.session
     check_pipe_name(pipe.name)
     if len(pipe.origins) > ORIGINS_MAX:
         raise PipeRefused(f"the points of {pipe.name} would pass more than {ORIGINS_MAX} pipes: shorten the chain")
@@ -114,7 +115,8 @@ async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
 
 
 async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
-    state, target = await _state_of_holder(call, sender), sender.target.path
+    state = await _state_of_holder(call, sender)
+    target = sender.target.path
     series = [paths.series_path(target + each.device, each.name) for each in removals]
     for path, removal in zip(series, removals, strict=True):
         _check_inside(target, removal.device)
@@ -184,7 +186,8 @@ def _altered(device: str, own: dict[str, Measurement], wanted: Sequence[Measurem
     """An alias that still means another series is left out. The sender's next call sets it, if it is free by then."""
     aliases = {paths.node_of(value): name for name in own for key, value in own[name].props if key == ALIAS}
     for new in wanted:
-        old, props = own[new.name], new.props
+        old = own[new.name]
+        props = new.props
         if (alias := dict(props).get(ALIAS)) is not None:
             node = paths.node_of(alias)
             if (node in own and node != new.name) or aliases.setdefault(node, new.name) != new.name:

@@ -50,7 +50,8 @@ class _ColumnsCache(BoundedCache[Database, _Known]):
 
 
 async def schema_of(call: PipeCall, database: Database) -> PipeSchema:
-    state, begin = await call.state_with(database), len(database.path)
+    state = await call.state_with(database)
+    begin = len(database.path)
 
     def by_device(rows: Iterable[Listed]) -> dict[str, tuple[Measurement, ...]]:
         # Similar devices share their runs. `runs` keeps the ids valid.
@@ -87,20 +88,23 @@ async def tallies(call: PipeCall, request: TallyRequest) -> Tallies:
     known = await columns_of(call, database)
     every = [database.path + device for device in sorted(known)]
     by_scope: list[tuple[Tally, ...]] = []
-    points_left, is_complete = min(max(1, request.max_points), TALLY_MAX_POINTS), True
+    points_left = min(max(1, request.max_points), TALLY_MAX_POINTS)
+    is_complete = True
     for scope in request.scopes:
         named = None if scope.devices is None else sorted(known.keys() & set(scope.devices))
         devices = every if named is None else [database.path + device for device in named]
         found, is_whole = await _count(call, request._replace(max_points=points_left), scope, devices)
         if is_whole or not by_scope:
-            by_scope, is_complete = [*by_scope, found], is_whole
+            by_scope.append(found)
+            is_complete = is_whole
         points_left -= sum(tally.points for tally in found)
         if not is_whole or points_left <= 0 or sum(map(len, by_scope)) > _TALLIES_MAX:
             break
     # Expiry goes on during the scan, and so may a DROP.
     state = await call.state_with(database)
     by_ttl = expiry_in(database.path, expiry_of(state, call.node.agreed_time_ns()))
-    deleted, refused = (_relative(database, times) for times in (_deleted_in(state, database.path, by_ttl), by_ttl))
+    deleted = _relative(database, _deleted_in(state, database.path, by_ttl))
+    refused = _relative(database, by_ttl)
     return Tallies(tuple(by_scope), is_complete, deleted, refused)
 
 
@@ -109,7 +113,10 @@ async def _count(
 ) -> tuple[tuple[Tally, ...], bool]:
     """The tallies of a scope with these devices, and whether they are complete."""
     found: dict[tuple[str, str], Tally] = {}
-    points, resume, begin, max_points = 0, None, len(request.database.path), request.max_points
+    points = 0
+    resume = None
+    begin = len(request.database.path)
+    max_points = request.max_points
     while waiting and scope.first <= scope.last:
         if (points > max_points or len(found) > _TALLIES_MAX) and scope.first < scope.last:
             return tuple(found.values()), False
@@ -123,7 +130,8 @@ async def _count(
         for tally in tallies_of(rows, by_series=request.by_series):
             found[tally.key] = found[tally.key].with_more(tally) if tally.key in found else tally
             points += tally.points
-        done, resume = set(read), page.resume
+        done = set(read)
+        resume = page.resume
         unfinished = [] if resume is None else read[-1:]
         waiting = [*unfinished, *(device for device in offered if device not in done), *waiting[len(offered) :]]
     return tuple(found.values()), True

@@ -31,7 +31,8 @@ _HOLDER_MAX_BYTES = 16
 
 
 async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
-    node, options = call.node, _checked(step.options)
+    node = call.node
+    options = _checked(step.options)
     check_holder(step.holder)
     state = await _permitted_state(call, options.database)
     step = step._replace(options=options, user=call.session.user, at_ms=call.now_ms)
@@ -87,13 +88,15 @@ async def _collect(call: PipeCall, database: str) -> None:
 
     Afterwards, the meta log has every change that was acknowledged before this call.
     """
-    state, regions = call.node.cluster.ready_state(), call.node.cluster.ready_table().regions_of(database)
+    state = call.node.cluster.ready_state()
+    regions = call.node.cluster.ready_table().regions_of(database)
     await gather([_collect_in(call, state, database, group, slots) for group, slots in regions])
 
 
 async def _collect_in(call: PipeCall, state: MetaState, database: str, group: GroupId, slots: tuple[Slot, ...]) -> None:
     """Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved."""
-    client, deadline = call.node.group_client, call.deadline
+    client = call.node.group_client
+    deadline = call.deadline
     request = ChangesRequest(group, CONSISTENCY_STRONG, 0, database, slots, state.slot_map.slot_count)
     for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
         backlog = await _changes_of(call, request)
@@ -108,7 +111,8 @@ async def _collect_in(call: PipeCall, state: MetaState, database: str, group: Gr
 
 
 async def _changes_of(call: PipeCall, request: ChangesRequest) -> Backlog | None:
-    node, context = call.node, call.catalog.finder.context
+    node = call.node
+    context = call.catalog.finder.context
     if node.groups.reading(request.group) is None:
         return (await node.ask_remote_member(node.calls.changed_times, request, context))[1]
     return await Fragments(node).changed_times(replace(request, timeout_ms=context.left_ms))

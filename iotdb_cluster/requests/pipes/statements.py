@@ -70,8 +70,11 @@ async def change_pipe(
 ) -> str:
     """Returns a warning, which may be empty."""
     await node.cluster.catch_up(deadline)
-    state, name, permissions = node.cluster.ready_state(), statement.name, Permissions(node, session)
-    is_drop, outgoing = isinstance(statement, DropPipe), state.pipes.find(name)
+    state = node.cluster.ready_state()
+    name = statement.name
+    permissions = Permissions(node, session)
+    is_drop = isinstance(statement, DropPipe)
+    outgoing = state.pipes.find(name)
     permissions.require(USE_PIPE if is_drop else MAINTAIN, [ROOT])
     databases = [pipe.target.path for pipe in state.pipes.incoming if is_drop and pipe.name == name]
     databases += [] if outgoing is None else [outgoing.options.database]
@@ -119,8 +122,10 @@ class _PipeTable(NamedTuple):
         return self.time_ns // 1_000_000
 
     def of_outgoing(self, pipe: Pipe) -> tuple[Cell, ...]:
-        options, job = pipe.options, self._job_of(pipe)
-        is_running, oldest = pipe.has_sender(self.now_ms), min((span.first for span in pipe.pending), default=None)
+        options = pipe.options
+        job = self._job_of(pipe)
+        is_running = pipe.has_sender(self.now_ms)
+        oldest = min((span.first for span in pipe.pending), default=None)
         is_idle = is_running and oldest is None
         return (
             *(pipe.name, self._clock_text(pipe.created_ms), "RUNNING" if is_running else "STOPPED"),
@@ -136,7 +141,8 @@ class _PipeTable(NamedTuple):
         )
 
     def of_incoming(self, pipe: IncomingPipe) -> tuple[Cell, ...]:
-        job, lag_ms = self._job_of(pipe), pipe.lag_ms(self.now_ms)
+        job = self._job_of(pipe)
+        lag_ms = pipe.lag_ms(self.now_ms)
         has_ended = job is None or job.status.state in (JobState.STOPPED, JobState.FINISHED)
         is_running = job is not None and not has_ended and JobTrouble.SILENT not in job.troubles(self.now_ms)
         return (
