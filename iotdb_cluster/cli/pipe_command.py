@@ -18,9 +18,9 @@ from iotdb_cluster.client.failover import Address, parse_addresses
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
 from iotdb_cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.node.logging import set_up_logging
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pace import Pace, Timer
 from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.pipe.side import Side
 from iotdb_cluster.pipe.verification import Verification
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.sql.names import quoted
@@ -102,8 +102,8 @@ def pipe(
             pace = Pace(timer, max_kbit)
             if has_tls:
                 Certificates(*files.values()).contexts()  # A file that cannot be loaded is no reason to wait.
-            edge = Side("at the edge", client_nodes(node), user, password, source_path, Pace(timer))
-            centre = Side("at the centre", nodes, to_user, to_password, target_path, pace, tls=has_tls, **files)
+            edge = PipeClient("at the edge", client_nodes(node), user, password, source_path, Pace(timer))
+            centre = PipeClient("at the centre", nodes, to_user, to_password, target_path, pace, tls=has_tls, **files)
             centre.ca_flag = "--to-ca-file"
         stack.callback(edge.close)
         stack.callback(centre.close)
@@ -127,7 +127,7 @@ def _exit_if_refused() -> Iterator[None]:
         sys.exit(REFUSED_STATUS)
 
 
-def _send(centre: Side, sender: PipeSender) -> None:
+def _send(centre: PipeClient, sender: PipeSender) -> None:
     def stop(*_: object) -> None:
         _on_signals(signal.SIG_DFL)  # A second one ends the process at once.
         raise _Stopped
@@ -166,7 +166,7 @@ def _on_signals(handler: Callable[..., None] | signal.Handlers) -> None:
         signal.signal(number, handler)
 
 
-def _verify(edge: Side, centre: Side, options: PipeOptions) -> None:
+def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
     with _exit_if_refused(), ProgressBar() as bar:
         bar.begin("comparing", None)
         verdict = Verification(

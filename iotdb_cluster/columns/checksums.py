@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import DECIMALS, Values, native
-from iotdb_cluster.types.pipes import WHOLE_DEVICE, Tally
+from iotdb_cluster.types.pipes import WHOLE_DEVICE, RangeDigest
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
@@ -24,8 +24,8 @@ _MULTIPLIERS = (np.uint64(0xBF58476D1CE4E5B9), np.uint64(0x94D049BB133111EB))
 """Those of the generator SplitMix64, whose last step makes each bit depend on all others."""
 
 
-def tallies_of(rows: DeviceRows, *, by_series: bool) -> Iterator[Tally]:
-    """A tally for each device, or for each series that has points. Each row must have a value, in ascending times."""
+def digests_of(rows: DeviceRows, *, by_series: bool) -> Iterator[RangeDigest]:
+    """A digest for each device, or for each series that has points. Each row must have a value, in ascending times."""
     if not len(rows):
         return
     starts = rows.ends - rows.counts
@@ -39,11 +39,11 @@ def tallies_of(rows: DeviceRows, *, by_series: bool) -> Iterator[Tally]:
             has_value = True if column.valid is None else column.valid
             firsts = np.minimum.reduceat(np.where(has_value, rows.times, GREATEST_TIME), starts)
             lasts = np.maximum.reduceat(np.where(has_value, rows.times, LEAST_TIME), starts)
-            yield from _tallies(rows.devices, key[0], (counts, sums, firsts, lasts))
+            yield from _digests(rows.devices, key[0], (counts, sums, firsts, lasts))
         else:
             totals = totals[0] + counts, totals[1] + sums
     if not by_series:
-        yield from _tallies(rows.devices, WHOLE_DEVICE, (*totals, rows.times[starts], rows.times[rows.ends - 1]))
+        yield from _digests(rows.devices, WHOLE_DEVICE, (*totals, rows.times[starts], rows.times[rows.ends - 1]))
 
 
 def bits_of_values(values: Values, data_type: DataType) -> Hashes:
@@ -55,10 +55,10 @@ def bits_of_values(values: Values, data_type: DataType) -> Hashes:
     return bits
 
 
-def _tallies(devices: Sequence[str], name: str, numbers: Sequence[NDArray[np.integer]]) -> Iterator[Tally]:
+def _digests(devices: Sequence[str], name: str, numbers: Sequence[NDArray[np.integer]]) -> Iterator[RangeDigest]:
     places = np.flatnonzero(numbers[0])
     for place, *own in zip(places.tolist(), *(each[places].tolist() for each in numbers), strict=True):
-        yield Tally(devices[place], name, *own)
+        yield RangeDigest(devices[place], name, *own)
 
 
 def _hashes(mixed_times: Hashes, key: ColumnKey, column: Column) -> Hashes:

@@ -112,7 +112,7 @@ class ContinuousQueries:
         return max(times, default=ALL_TIMES.first)
 
     def losses_of(self, name: str) -> list[Loss]:
-        return [loss for loss in self.losses if loss.query == name]
+        return [loss for loss in self.losses if loss.owner == name]
 
     def check_new(self, new: ContinuousQuery) -> None:
         """Raise an error if a query cannot be added: because of its name, shared targets, or a cycle."""
@@ -151,7 +151,7 @@ class ContinuousQueries:
                     raise PlanOutdated(f"CQ {name} was dropped and created again meanwhile: repeat the statement")
                 return self._with([query._replace(user=user, identity=identity, error="")])
             case LossesCleared(name):
-                return replace(self, losses=tuple(loss for loss in self.losses if loss.query != name))
+                return replace(self, losses=tuple(loss for loss in self.losses if loss.owner != name))
             case ContinuousQueryAdvanced():
                 return self._after_run(step)
             case ExpiryAllowed():
@@ -233,7 +233,7 @@ class ContinuousQueries:
     def _with_losses(self, new: Sequence[Loss]) -> "ContinuousQueries":
         if not new:
             return self
-        by_query = groupby(sorted([*self.losses, *new]), key=lambda loss: loss.query)
+        by_query = groupby(sorted([*self.losses, *new]), key=lambda loss: loss.owner)
         return replace(self, losses=tuple(loss for _, own in by_query for loss in joined_losses(list(own))))
 
     # -- other entries -----------------------------------------------------------------------------------------------

@@ -152,12 +152,13 @@ class LossCause(IntEnum):
 
 
 class Loss(NamedTuple):
-    """The windows of a query from `first` to `last` may lack results, or have outdated ones.
+    """A time range that a continuous query or a pipe could not keep up to date.
 
-    For a pipe, `query` is the pipe's name, and the centre may differ from the edge at these times.
+    The windows of a query may lack results there, or have outdated ones. A pipe's centre may differ from its edge.
     """
 
-    query: str
+    owner: str
+    """The name of the query or the pipe."""
     cause: LossCause
     detail: str
     """The database or the series that it concerns."""
@@ -165,7 +166,7 @@ class Loss(NamedTuple):
     last: int
 
     def encode(self) -> bytes:
-        return text(self.query) + bytes((self.cause,)) + text(self.detail) + i64(self.first) + i64(self.last)
+        return text(self.owner) + bytes((self.cause,)) + text(self.detail) + i64(self.first) + i64(self.last)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "Loss":

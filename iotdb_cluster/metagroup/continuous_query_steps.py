@@ -174,7 +174,7 @@ class PipeWait(IntEnum):
     LASTS = 0
     ENDS = 1
     """A disk is low. What the pipes have yet to send of the expired times is lost."""
-    ENDS_BLINDLY = 2
+    ENDS_WITHOUT_REPORT = 2
     """As before, and a data group has not reported its changes. So any of these times may be lost."""
 
 

@@ -80,13 +80,13 @@ class Link(NamedTuple):
     """The target has stored this checkpoint, or the next one. Otherwise one side has gone back in time."""
     unconfirmed: tuple[Span, ...] = ()
     """The times that were finished since that checkpoint."""
-    kept: tuple[Span, ...] = (ALL_TIMES,)
+    protected_ranges: tuple[Span, ...] = (ALL_TIMES,)
     """At these times the centre may have points that the edge never had. So no delete is carried there."""
     is_adopted: bool = False
     """True if its values at those times may be newer than the edge's. A comparison then only adds points there."""
 
     def encode(self) -> bytes:
-        spans = encode_spans(self.unconfirmed) + encode_spans(self.kept)
+        spans = encode_spans(self.unconfirmed) + encode_spans(self.protected_ranges)
         return blob(self.target_id) + i64(self.checkpoint) + spans + bytes((self.is_adopted,))
 
     @classmethod
@@ -100,7 +100,7 @@ class Pipe(NamedTuple):
     options: PipeOptions
     user: str
     created_ms: int
-    holder: bytes = b""
+    lease_id: bytes = b""
     """A random number of the sender that has the lease. Empty if the last one has released it."""
     stepped_at_ms: int = 0
     changes: Backlog = Backlog()
@@ -130,7 +130,7 @@ class Pipe(NamedTuple):
 
     def has_sender(self, now_ms: int) -> bool:
         """A lease also ends if the clocks were set back by more than its length."""
-        return bool(self.holder) and abs(now_ms - self.stepped_at_ms) < LEASE_MS
+        return bool(self.lease_id) and abs(now_ms - self.stepped_at_ms) < LEASE_MS
 
     def lag_ms(self, now_ms: int) -> int:
         return max(0, now_ms - (self.delivered_ms or self.created_ms))
@@ -138,7 +138,7 @@ class Pipe(NamedTuple):
     def encode(self) -> bytes:
         parts = (
             self.options.encode() + text(self.user) + i64(self.created_ms),
-            blob(self.holder) + i64(self.stepped_at_ms),
+            blob(self.lease_id) + i64(self.stepped_at_ms),
             encode_backlog(self.changes) + encode_backlog(self.checks) + self.link.encode(),
             i64(self.taken_at_ms) + i64(self.delivered_ms),
             text(self.left_out) + self.sweep.encode() + each(self.losses, Loss.encode),
@@ -151,7 +151,7 @@ class Pipe(NamedTuple):
             options=PipeOptions.read(reader),
             user=reader.text(),
             created_ms=reader.i64(),
-            holder=reader.blob(),
+            lease_id=reader.blob(),
             stepped_at_ms=reader.i64(),
             changes=read_backlog(reader),
             checks=read_backlog(reader),
@@ -174,7 +174,8 @@ class IncomingPipe(NamedTuple):
     """When the edge has created the pipe. It tells a pipe from a dropped one of the same name."""
     origins: tuple[bytes, ...]
     """The ids of the databases whose points reach the source through other pipes."""
-    holder: bytes
+    fencing_token: bytes
+    """The centre refuses writes with any other token. A sender draws a new random one after each error."""
     checkpoint: int
     interval_ms: int
     reported_lag_ms: int
@@ -192,7 +193,7 @@ class IncomingPipe(NamedTuple):
     def encode(self) -> bytes:
         parts = (
             text(self.name) + encode_database(self.target) + encode_database(self.source),
-            i64(self.source_created_ms) + each(self.origins, blob) + blob(self.holder) + i64(self.checkpoint),
+            i64(self.source_created_ms) + each(self.origins, blob) + blob(self.fencing_token) + i64(self.checkpoint),
             i64(self.interval_ms) + i64(self.reported_lag_ms) + text(self.left_out) + i64(self.loss_count),
             text(self.user) + text(self.address) + i64(self.created_ms) + i64(self.at_ms),
         )
@@ -206,7 +207,7 @@ class IncomingPipe(NamedTuple):
             source=read_database(reader),
             source_created_ms=reader.i64(),
             origins=reader.each(reader.blob, 4),
-            holder=reader.blob(),
+            fencing_token=reader.blob(),
             checkpoint=reader.i64(),
             interval_ms=_read_number(reader, "the interval", INTERVAL_RANGE_MS),
             reported_lag_ms=_read_number(reader, "the lag", _LAG_RANGE_MS),

@@ -18,13 +18,13 @@ class PipeOpened(NamedTuple):
     """A sender asks for the lease of a pipe. The pipe is created if it is missing, but only with `may_create`."""
 
     options: PipeOptions
-    holder: bytes
+    lease_id: bytes
     may_create: bool
     user: str = ""
     at_ms: int = 0
 
     def encode(self) -> bytes:
-        sent = self.options.encode() + blob(self.holder) + bytes((self.may_create,))
+        sent = self.options.encode() + blob(self.lease_id) + bytes((self.may_create,))
         return b"\1" + sent + text(self.user) + i64(self.at_ms)
 
     @classmethod
@@ -32,25 +32,25 @@ class PipeOpened(NamedTuple):
         return cls(PipeOptions.read(reader), reader.blob(), reader.boolean(), reader.text(), reader.i64())
 
 
-class Turn(NamedTuple):
-    """Names the next step of a pipe's sender. A step with another turn is late, or that of a former sender."""
+class StepId(NamedTuple):
+    """Names the next step of a pipe's sender. A step with another id is late, or that of a former sender."""
 
     name: str
-    holder: bytes
+    lease_id: bytes
     round: int
 
     def encode(self) -> bytes:
-        return text(self.name) + blob(self.holder) + i64(self.round)
+        return text(self.name) + blob(self.lease_id) + i64(self.round)
 
     @classmethod
-    def read(cls, reader: PayloadReader) -> "Turn":
+    def read(cls, reader: PayloadReader) -> "StepId":
         return cls(reader.text(), reader.blob(), reader.i64())
 
 
 class PipeAdvanced(NamedTuple):
     """The sender has finished some taken times. The step also renews its lease, unless it `releases` it."""
 
-    turn: Turn
+    id: StepId
     sent: tuple[Span, ...] = ()
     """Of the pipe's `changes`."""
     checked: tuple[Span, ...] = ()
@@ -68,12 +68,12 @@ class PipeAdvanced(NamedTuple):
     def encode(self) -> bytes:
         spans = encode_spans(self.sent) + encode_spans(self.checked) + encode_spans(self.without_surplus)
         notes = each(self.losses, Loss.encode) + text(self.left_out) + self.sweep.encode()
-        return b"\2" + self.turn.encode() + spans + notes + bytes((self.takes, self.releases)) + i64(self.at_ms)
+        return b"\2" + self.id.encode() + spans + notes + bytes((self.takes, self.releases)) + i64(self.at_ms)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "PipeAdvanced":
         return cls(
-            turn=Turn.read(reader),
+            id=StepId.read(reader),
             sent=read_spans(reader),
             checked=read_spans(reader),
             without_surplus=read_spans(reader),
@@ -86,33 +86,33 @@ class PipeAdvanced(NamedTuple):
         )
 
 
-class Linking(IntEnum):
-    """What the sender has learnt about the centre. The numbers are stored."""
+class Resync(IntEnum):
+    """Which time ranges a pipe must compare again. The numbers are stored."""
 
-    CONFIRMS = 0
-    """It has all that was sent."""
-    DOUBTS = 1
-    """It may lack what was sent since its last checkpoint, or have got an outdated write."""
-    RESENDS = 2
-    """It is new, or has gone back in time."""
-    ADOPTS = 3
-    """It has points from another edge, or from a later state of this one."""
+    NONE = 0
+    """The centre has all that was sent."""
+    SINCE_CHECKPOINT = 1
+    """The centre may lack what was sent since its last checkpoint, or may have got an outdated write."""
+    ALL = 2
+    """The centre is new, or has gone back in time."""
+    ADOPT = 3
+    """As `ALL`, but the centre's points are protected. They stem from another edge, or a later state of this one."""
 
 
 class PipeLinked(NamedTuple):
     """The target with this id has stored the checkpoint with this number."""
 
-    turn: Turn
-    linking: Linking
+    id: StepId
+    resync: Resync
     target_id: bytes
     checkpoint: int
 
     def encode(self) -> bytes:
-        return b"\3" + self.turn.encode() + bytes((self.linking,)) + blob(self.target_id) + i64(self.checkpoint)
+        return b"\3" + self.id.encode() + bytes((self.resync,)) + blob(self.target_id) + i64(self.checkpoint)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "PipeLinked":
-        return cls(Turn.read(reader), reader.ordinal(Linking, reader.u8()), reader.blob(), reader.i64())
+        return cls(StepId.read(reader), reader.ordinal(Resync, reader.u8()), reader.blob(), reader.i64())
 
 
 class PipeAccepted(NamedTuple):

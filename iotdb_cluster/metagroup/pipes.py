@@ -11,7 +11,6 @@ from iotdb_cluster.metagroup.continuous_query_steps import ExpiryAllowed, PipeWa
 from iotdb_cluster.metagroup.pipe import LEASE_MS, IncomingPipe, Pipe
 from iotdb_cluster.metagroup.pipe_steps import (
     NO_RECORD,
-    Linking,
     PipeAccepted,
     PipeAdvanced,
     PipeDropped,
@@ -19,7 +18,8 @@ from iotdb_cluster.metagroup.pipe_steps import (
     PipeLossesCleared,
     PipeOpened,
     PipeStep,
-    Turn,
+    Resync,
+    StepId,
 )
 from iotdb_cluster.payloads.reader import PayloadReader, each
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined, subtracted, within
@@ -68,9 +68,9 @@ class Pipes:
             case PipeOpened():
                 return self._with([self._opened(step)])
             case PipeAdvanced():
-                return self._with([_advanced(self._in_turn(step.turn), step)])
+                return self._with([_advanced(self._expecting(step.id), step)])
             case PipeLinked():
-                return self._with([_linked(self._in_turn(step.turn), step)])
+                return self._with([_linked(self._expecting(step.id), step)])
             case PipeAccepted():
                 return self._after_checkpoint(step)
             case PipeDropped(name):
@@ -92,20 +92,20 @@ class Pipes:
             pipe = self.named(name)
         if pipe.options.database != database:
             raise PipeRefused(f"the pipe {name} reads another database than {database}: choose another name")
-        if pipe.holder != step.holder and pipe.has_sender(step.at_ms):
+        if pipe.lease_id != step.lease_id and pipe.has_sender(step.at_ms):
             raise ChangeRunning(
                 f"another sender runs the pipe {name}. This one takes over {LEASE_MS // 1_000} s after that has ended"
             )
         # The new round makes the steps of the last sender void that are still on their way.
         changes = pipe.changes._replace(round=pipe.changes.round + 1)
         return pipe._replace(
-            options=step.options, user=step.user, holder=step.holder, stepped_at_ms=step.at_ms, changes=changes
+            options=step.options, user=step.user, lease_id=step.lease_id, stepped_at_ms=step.at_ms, changes=changes
         )
 
-    def _in_turn(self, turn: Turn) -> Pipe:
-        pipe = self.named(turn.name)
-        if turn != (pipe.name, pipe.holder, pipe.changes.round):
-            raise ChangeRunning(f"the pipe {turn.name} has made another step meanwhile, or has another sender")
+    def _expecting(self, step_id: StepId) -> Pipe:
+        pipe = self.named(step_id.name)
+        if step_id != (pipe.name, pipe.lease_id, pipe.changes.round):
+            raise ChangeRunning(f"the pipe {step_id.name} has made another step meanwhile, or has another sender")
         return pipe
 
     def _after_checkpoint(self, step: PipeAccepted) -> "Pipes":
@@ -149,7 +149,7 @@ class Pipes:
         ranges = {Span(expired_for(rule, before) + 1, time) for rule, time in step.expiry.allowed}
         cuts = sorted(cut for cut in ranges if cut.first <= cut.last)
         for pipe in self.readers_of(step.expiry.database):
-            pending = (ALL_TIMES,) if step.pipe_wait is PipeWait.ENDS_BLINDLY else pipe.pending
+            pending = (ALL_TIMES,) if step.pipe_wait is PipeWait.ENDS_WITHOUT_REPORT else pipe.pending
             unsent = [span for cut in cuts for span in within(pending, cut)]
             if unsent and step.pipe_wait is PipeWait.LASTS:
                 raise PlanOutdated(f"the pipe {pipe.name} has new work: plan the expiry again")
@@ -201,10 +201,10 @@ def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
     finished += [Span(done.first, done.last) for done in step.checked]
     link = pipe.link._replace(
         unconfirmed=joined([*pipe.link.unconfirmed, *finished]),
-        kept=joined(subtracted(pipe.link.kept, step.without_surplus)),
+        protected_ranges=joined(subtracted(pipe.link.protected_ranges, step.without_surplus)),
     )
     return _with_losses(pipe, step.losses)._replace(
-        holder=b"" if step.releases else pipe.holder,
+        lease_id=b"" if step.releases else pipe.lease_id,
         stepped_at_ms=step.at_ms,
         changes=changes,
         checks=checks,
@@ -220,13 +220,13 @@ def _linked(pipe: Pipe, step: PipeLinked) -> Pipe:
     link = pipe.link
     changes = pipe.changes
     checks = pipe.checks
-    if step.linking is not Linking.CONFIRMS:
+    if step.resync is not Resync.NONE:
         changes = changes.with_taken(span for span in link.unconfirmed if span.deleted)
         checks = checks.with_taken(span for span in link.unconfirmed if not span.deleted)
-    if step.linking in (Linking.RESENDS, Linking.ADOPTS):
+    if step.resync in (Resync.ALL, Resync.ADOPT):
         checks = checks.with_taken([ALL_TIMES])
-    if step.linking is Linking.ADOPTS or step.target_id != link.target_id:
-        link = link._replace(kept=(ALL_TIMES,), is_adopted=link.is_adopted or step.linking is Linking.ADOPTS)
+    if step.resync is Resync.ADOPT or step.target_id != link.target_id:
+        link = link._replace(protected_ranges=(ALL_TIMES,), is_adopted=link.is_adopted or step.resync is Resync.ADOPT)
     link = link._replace(target_id=step.target_id, checkpoint=step.checkpoint, unconfirmed=())
     return pipe._replace(changes=changes._replace(round=changes.round + 1), checks=checks, link=link)
 

@@ -14,14 +14,14 @@ from iotdb_cluster.timeseries.parquet.packed_arrays import PackedArrays, pack
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
     Database,
+    DigestRequest,
+    DigestResponse,
     ExpiredTimes,
     PipeSchema,
+    RangeDigest,
     Removal,
     Scope,
     Sender,
-    Tallies,
-    Tally,
-    TallyRequest,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
 
@@ -37,25 +37,25 @@ def read_database(reader: PayloadReader) -> Database:
 
 
 def encode_sender(sender: Sender) -> bytes:
-    return encode_database(sender.target) + blob(sender.holder)
+    return encode_database(sender.target) + blob(sender.fencing_token)
 
 
 def read_sender(reader: PayloadReader) -> Sender:
     return Sender(read_database(reader), reader.blob())
 
 
-# -- tallies -----------------------------------------------------------------------------------------------------------
+# -- digests -----------------------------------------------------------------------------------------------------------
 
 
-def encode_tally_request(request: TallyRequest) -> bytes:
+def encode_digest_request(request: DigestRequest) -> bytes:
     scopes = compressed(each(request.scopes, _encode_scope))
     return encode_database(request.database) + scopes + bytes((request.by_series,)) + i64(request.max_points)
 
 
-def read_tally_request(reader: PayloadReader) -> TallyRequest:
+def read_digest_request(reader: PayloadReader) -> DigestRequest:
     database = read_database(reader)
     scopes = read_all(_read_scopes, reader.what, read_compressed(reader))
-    return TallyRequest(database, scopes, reader.boolean(), reader.i64())
+    return DigestRequest(database, scopes, reader.boolean(), reader.i64())
 
 
 def _encode_scope(scope: Scope) -> bytes:
@@ -71,7 +71,7 @@ def _read_scopes(reader: PayloadReader) -> tuple[Scope, ...]:
     )
 
 
-def encode_tallies(found: Tallies) -> bytes:
+def encode_digests(found: DigestResponse) -> bytes:
     head = bytes((found.is_complete,)) + _encode_expired(found.deleted) + _encode_expired(found.refused)
     head += each([len(own) for own in found.by_scope], i32)
     if not any(found.by_scope):
@@ -82,28 +82,28 @@ def encode_tallies(found: Tallies) -> bytes:
     return head + keys + np.array(checksums, _CHECKSUM).tobytes() + blob(numbers)
 
 
-def read_tallies(reader: PayloadReader) -> Tallies:
+def read_digests(reader: PayloadReader) -> DigestResponse:
     is_complete = reader.boolean()
     deleted = _read_expired(reader)
     refused = _read_expired(reader)
     counts = reader.each(reader.i32, 4)
     if min(counts, default=-1) < 0:
         raise MalformedInput(f"{reader.what} lack a scope, or have a negative count")
-    tallies = _read_tally_list(reader, sum(counts)) if any(counts) else ()
-    by_scope = tuple([tallies[low:high] for low, high in pairwise(accumulate(counts, initial=0))])
-    return Tallies(by_scope, is_complete, deleted, refused)
+    digests = _read_digest_list(reader, sum(counts)) if any(counts) else ()
+    by_scope = tuple([digests[low:high] for low, high in pairwise(accumulate(counts, initial=0))])
+    return DigestResponse(by_scope, is_complete, deleted, refused)
 
 
-def _read_tally_list(reader: PayloadReader, count: int) -> tuple[Tally, ...]:
+def _read_digest_list(reader: PayloadReader, count: int) -> tuple[RangeDigest, ...]:
     keys = PayloadReader(read_compressed(reader), reader.what)
     devices = read_names(keys)
     names = read_names(keys)
     if not count == len(devices) == len(names):
-        raise MalformedInput(f"{count} tallies have {len(devices)} devices and {len(names)} measurements")
+        raise MalformedInput(f"{count} digests have {len(devices)} devices and {len(names)} measurements")
     checksums = np.frombuffer(reader.take(_CHECKSUM.itemsize * count), _CHECKSUM).tolist()
     arrays = PackedArrays(reader.blob(), 3)
     points, firsts, lasts = (arrays.unpack(place, count).tolist() for place in range(3))
-    return tuple(map(Tally, devices, names, points, checksums, firsts, lasts))
+    return tuple(map(RangeDigest, devices, names, points, checksums, firsts, lasts))
 
 
 def _encode_expired(times: ExpiredTimes) -> bytes:

@@ -1,6 +1,6 @@
 """Finds out where the points of two databases differ, while sending as little as possible over the link.
 
-The tallies of whole devices come first, because they are few and nearly always equal. For a device that differs, those
+The digests of whole devices come first, because they are few and nearly always equal. For a device that differs, those
 of its series follow. Times in which a series still differs are halved, until so few points are left that they can be
 sent, or read from the centre. Each call to the centre asks about many such ranges, because a round trip may be long.
 """
@@ -14,10 +14,10 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.columns.values import TIME, Times
+from iotdb_cluster.pipe.client import DigestTable, PipeClient, times_of
 from iotdb_cluster.pipe.pieces import Piece, Selection
-from iotdb_cluster.pipe.side import Side, TallyTable, times_of
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.pipes import SCOPES_MAX, Scope, Tally
+from iotdb_cluster.types.pipes import SCOPES_MAX, RangeDigest, Scope
 
 READ_MAX_POINTS = 1_000
 """Series that differ are read from the centre once they have at most so many points on both sides together."""
@@ -25,7 +25,7 @@ READ_MAX_POINTS = 1_000
 SeriesKey = tuple[str, str]
 
 
-class Kind(Enum):
+class DifferenceKind(Enum):
     MISSING = "missing"
     """Only the edge has points at these times."""
     SURPLUS = "surplus"
@@ -37,7 +37,7 @@ class Kind(Enum):
 class Difference(NamedTuple):
     """It concerns a series, or a `WHOLE_DEVICE`. There are points at the times `first` and `last`."""
 
-    kind: Kind
+    kind: DifferenceKind
     device: str
     name: str
     first: int
@@ -45,15 +45,15 @@ class Difference(NamedTuple):
     points: int
 
     @classmethod
-    def of(cls, kind: Kind, tally: Tally) -> "Difference":
-        return cls(kind, tally.device, tally.name, tally.first, tally.last, tally.points)
+    def of(cls, kind: DifferenceKind, digest: RangeDigest) -> "Difference":
+        return cls(kind, digest.device, digest.name, digest.first, digest.last, digest.points)
 
     @property
     def span(self) -> Span:
         return Span(self.first, self.last)
 
 
-class _Doubt(NamedTuple):
+class _SuspectRange(NamedTuple):
     """Times in which some of the selected series may differ."""
 
     first: int
@@ -72,76 +72,76 @@ class Comparison:
     edge, because sending them costs less than a closer look.
     """
 
-    def __init__(self, edge: Side, centre: Side, *, with_surplus: bool, unequal_points: int = 0) -> None:
+    def __init__(self, edge: PipeClient, centre: PipeClient, *, with_surplus: bool, unequal_points: int = 0) -> None:
         self._edge = edge
         self._centre = centre
         self._with_surplus = with_surplus
         self._unequal_points = unequal_points
         self.may_have_surplus = False
-        """True once the centre has shown points of a device whose tallies differ."""
+        """True once the centre has shown points of a device whose digests differ."""
 
     def differences(self, pieces: Sequence[Piece]) -> Iterator[list[Difference]]:
         """The differences in batches. Those of a batch concern only whole devices, or only series."""
         scopes = [Scope(*self._compared_times(piece), piece.selection.devices) for piece in pieces]
-        doubts: list[_Doubt] = []
-        for piece, scope, at_centre in zip(pieces, scopes, self._centre.tallies(scopes), strict=True):
-            doubts += yield from self._by_devices(piece, scope, at_centre)
-        while doubts:
-            asked = doubts[:SCOPES_MAX]
-            doubts = doubts[SCOPES_MAX:]
-            scopes = [doubt.scope for doubt in asked]
-            centre_tables = self._centre.tallies(scopes, by_series=True)
+        suspects: list[_SuspectRange] = []
+        for piece, scope, at_centre in zip(pieces, scopes, self._centre.digests(scopes), strict=True):
+            suspects += yield from self._by_devices(piece, scope, at_centre)
+        while suspects:
+            asked = suspects[:SCOPES_MAX]
+            suspects = suspects[SCOPES_MAX:]
+            scopes = [suspect.scope for suspect in asked]
+            centre_tables = self._centre.digests(scopes, by_series=True)
             # The edge is read last. So a point that it lacks was deleted after the centre had got it.
-            edge_tables = self._edge.tallies(scopes, by_series=True)
-            for doubt, at_centre, at_edge in zip(asked, centre_tables, edge_tables, strict=True):
-                doubts[:0] = yield from self._by_series(doubt, at_edge, at_centre)
+            edge_tables = self._edge.digests(scopes, by_series=True)
+            for suspect, at_centre, at_edge in zip(asked, centre_tables, edge_tables, strict=True):
+                suspects[:0] = yield from self._by_series(suspect, at_edge, at_centre)
 
     def _compared_times(self, piece: Piece) -> tuple[int, int]:
         """The centre may have years that have expired at the edge. It should not count them for nothing."""
         first, last, _ = piece.span
-        begin, end = times_of(list(piece.tallies.values())) if piece.tallies else (last + 1, last)
+        begin, end = times_of(list(piece.digests.values())) if piece.digests else (last + 1, last)
         if not self._with_surplus:
             return begin, end
         deleted = self._edge.deleted
         return (max(first, min(begin, deleted.earliest + 1)) if deleted.rules else first), last
 
     def _by_devices(
-        self, piece: Piece, scope: Scope, at_centre: TallyTable
-    ) -> Generator[list[Difference], None, list[_Doubt]]:
+        self, piece: Piece, scope: Scope, at_centre: DigestTable
+    ) -> Generator[list[Difference], None, list[_SuspectRange]]:
         """Yields the differences that need no closer look, and returns the rest."""
-        missing, surplus, mixed = _sorted_out(piece.tallies, at_centre, piece.tallies.keys() | at_centre.keys())
+        missing, surplus, mixed = _sorted_out(piece.digests, at_centre, piece.digests.keys() | at_centre.keys())
         self.may_have_surplus |= bool(surplus or mixed)
         is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
-        found = [Difference.of(Kind.MISSING, tally) for tally in missing]
-        found += [Difference.of(Kind.UNEQUAL, mine) for mine, _ in mixed if is_small]
+        found = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
+        found += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed if is_small]
         if found:
             yield found
-        doubtful = [mine.device for mine, _ in mixed if not is_small]
-        doubtful += [tally.device for tally in surplus if self._with_surplus]
-        selection = piece.selection._replace(devices=tuple(sorted(doubtful)))
-        return [_Doubt(scope.first, scope.last, selection)] if doubtful else []
+        suspect_devices = [mine.device for mine, _ in mixed if not is_small]
+        suspect_devices += [digest.device for digest in surplus if self._with_surplus]
+        selection = piece.selection._replace(devices=tuple(sorted(suspect_devices)))
+        return [_SuspectRange(scope.first, scope.last, selection)] if suspect_devices else []
 
     def _by_series(
-        self, doubt: _Doubt, at_edge: TallyTable, at_centre: TallyTable
-    ) -> Generator[list[Difference], None, list[_Doubt]]:
+        self, suspect: _SuspectRange, at_edge: DigestTable, at_centre: DigestTable
+    ) -> Generator[list[Difference], None, list[_SuspectRange]]:
         """As `_by_devices`."""
-        keys = [key for key in at_edge.keys() | at_centre.keys() if doubt.selection.includes(*key)]
+        keys = [key for key in at_edge.keys() | at_centre.keys() if suspect.selection.includes(*key)]
         missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
-        found = [Difference.of(Kind.MISSING, tally) for tally in missing]
-        found += [Difference.of(Kind.SURPLUS, tally) for tally in surplus]
-        halves: list[_Doubt] = []
+        found = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
+        found += [Difference.of(DifferenceKind.SURPLUS, digest) for digest in surplus]
+        halves: list[_SuspectRange] = []
         if mixed:
-            begin, end = times_of([tally for pair in mixed for tally in pair])
+            begin, end = times_of([digest for pair in mixed for digest in pair])
             unequal = {mine.key for mine, _ in mixed}
             points = sum(mine.points for mine, _ in mixed)
             if self._unequal_points and (begin == end or points <= self._unequal_points):
-                found += [Difference.of(Kind.UNEQUAL, mine) for mine, _ in mixed]
+                found += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed]
             elif begin == end or points + sum(theirs.points for _, theirs in mixed) <= READ_MAX_POINTS:
                 found += self._by_points(unequal, begin, end)
             else:
                 selection = Selection(tuple(sorted({device for device, _ in unequal})), lambda *key: key in unequal)
                 middle = (begin + end) // 2
-                halves = [_Doubt(begin, middle, selection), _Doubt(middle + 1, end, selection)]
+                halves = [_SuspectRange(begin, middle, selection), _SuspectRange(middle + 1, end, selection)]
         yield self._wanted(found)
         return halves
 
@@ -149,7 +149,7 @@ class Comparison:
         """A surplus counts only after the edge's expiry, as the edge has told it after reading its points."""
         wanted = []
         for each in found:
-            if each.kind is not Kind.SURPLUS:
+            if each.kind is not DifferenceKind.SURPLUS:
                 wanted.append(each)
             elif self._with_surplus and each.last > (expired := self._edge.deleted.of(each.device)):
                 wanted.append(each._replace(first=max(each.first, expired + 1)))
@@ -166,9 +166,9 @@ class Comparison:
 
 
 def _sorted_out(
-    at_edge: TallyTable, at_centre: TallyTable, keys: Iterable[SeriesKey]
-) -> tuple[list[Tally], list[Tally], list[tuple[Tally, Tally]]]:
-    """The tallies that only the edge has, those that only the centre has, and the pairs that differ."""
+    at_edge: DigestTable, at_centre: DigestTable, keys: Iterable[SeriesKey]
+) -> tuple[list[RangeDigest], list[RangeDigest], list[tuple[RangeDigest, RangeDigest]]]:
+    """The digests that only the edge has, those that only the centre has, and the pairs that differ."""
     missing = []
     surplus = []
     mixed = []
@@ -187,7 +187,7 @@ class _Points(NamedTuple):
     bits: Hashes
 
 
-def _points_of(side: Side, keys: set[SeriesKey], first: int, last: int) -> dict[SeriesKey, _Points]:
+def _points_of(side: PipeClient, keys: set[SeriesKey], first: int, last: int) -> dict[SeriesKey, _Points]:
     parts: dict[SeriesKey, list[_Points]] = {}
     names = sorted({name for _, name in keys})
     for rows in side.rows(sorted({device for device, _ in keys}), first, last, names):
@@ -206,9 +206,9 @@ def _runs_of(key: SeriesKey, mine: _Points, theirs: _Points) -> Iterator[Differe
     times = np.union1d(mine.times, theirs.times)
     shared, own, other = np.intersect1d(mine.times, theirs.times, assume_unique=True, return_indices=True)
     masks = {
-        Kind.MISSING: ~np.isin(times, theirs.times),
-        Kind.SURPLUS: ~np.isin(times, mine.times),
-        Kind.UNEQUAL: np.isin(times, shared[mine.bits[own] != theirs.bits[other]]),
+        DifferenceKind.MISSING: ~np.isin(times, theirs.times),
+        DifferenceKind.SURPLUS: ~np.isin(times, mine.times),
+        DifferenceKind.UNEQUAL: np.isin(times, shared[mine.bits[own] != theirs.bits[other]]),
     }
     for kind, mask in masks.items():
         for low, high in _true_ranges(mask):

@@ -14,15 +14,15 @@ from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.metagroup.continuous_queries import joined_losses
 from iotdb_cluster.metagroup.continuous_query import Loss, LossCause
 from iotdb_cluster.metagroup.pipe import Link
-from iotdb_cluster.pipe.comparison import Comparison, Difference, Kind
+from iotdb_cluster.pipe.client import PipeClient
+from iotdb_cluster.pipe.comparison import Comparison, Difference, DifferenceKind
 from iotdb_cluster.pipe.outbox import Counts, Outbox
 from iotdb_cluster.pipe.pieces import Piece, Pieces, Selection
 from iotdb_cluster.pipe.schemas import SchemaCopy, series_text
-from iotdb_cluster.pipe.side import Side
 from iotdb_cluster.types.backlog import Span, joined, subtracted, within
 from iotdb_cluster.types.paths import WILDCARD, nodes_of
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.pipes import TALLY_MAX_POINTS, WHOLE_DEVICE, Removal, Scope
+from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, Removal, Scope
 from iotdb_cluster.types.schema import DataType
 
 _GROWTH_OF_EQUAL_PIECES = 8
@@ -51,7 +51,9 @@ class Copier:
     It calls `after_request` after each request, so that the sender can renew its lease during a long piece.
     """
 
-    def __init__(self, edge: Side, centre: Side, schemas: SchemaCopy, after_request: Callable[[], None]) -> None:
+    def __init__(
+        self, edge: PipeClient, centre: PipeClient, schemas: SchemaCopy, after_request: Callable[[], None]
+    ) -> None:
         self._edge = edge
         self._centre = centre
         self._schemas = schemas
@@ -59,7 +61,7 @@ class Copier:
         self._pieces = Pieces(edge)
         self._may_grow = False
         """True if the last piece was only a part of its span, and none of its points had to be sent."""
-        self.holder = b""
+        self.fencing_token = b""
         self.counts = Counts()
 
     def copy_changes(self, spans: Sequence[Span]) -> Outcome:
@@ -72,15 +74,15 @@ class Copier:
         """The sides may differ at these times, for no known reason. Nothing is removed."""
         pieces = self._next_pieces(spans)
         outcome = Outcome.of(pieces)
-        kept = [piece for piece in pieces if within(link.kept, piece.span)]
-        if kept and link.is_adopted:
+        protected = [piece for piece in pieces if within(link.protected_ranges, piece.span)]
+        if protected and link.is_adopted:
             own = self._add_missing(pieces, link, outcome)
         else:
-            comparison = self._comparison(with_surplus=bool(kept), is_exact=False)
+            comparison = self._comparison(with_surplus=bool(protected), is_exact=False)
             self._send_all(comparison, pieces)
-            own = self._times_of_surplus(kept) if comparison.may_have_surplus else ()
-        own = joined([*own, *self._times_of_foreign_series(kept)])
-        outcome.without_surplus = subtracted([piece.span for piece in kept], own)
+            own = self._times_of_surplus(protected) if comparison.may_have_surplus else ()
+        own = joined([*own, *self._times_of_foreign_series(protected)])
+        outcome.without_surplus = subtracted([piece.span for piece in protected], own)
         return outcome
 
     def carry_deletes(self, spans: Sequence[Span], link: Link) -> Outcome:
@@ -92,7 +94,7 @@ class Copier:
         outcome = Outcome.of(pieces)
         with self._outbox() as outbox:
             for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
-                self._remove([each for each in batch if each.kind is Kind.SURPLUS], link, outcome, outbox)
+                self._remove([each for each in batch if each.kind is DifferenceKind.SURPLUS], link, outcome, outbox)
         return outcome
 
     # -- comparing -----------------------------------------------------------------------------------------------------
@@ -100,7 +102,7 @@ class Copier:
     def _next_pieces(self, spans: Sequence[Span]) -> list[Piece]:
         """Small spans are handled together, because each call to the centre costs a round trip."""
         growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
-        max_points = min(growth * self._centre.pace.piece_points, TALLY_MAX_POINTS // 2)
+        max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
         pieces: list[Piece] = []
         points = 0
         for span in spans:
@@ -136,7 +138,7 @@ class Copier:
     def _times_of_surplus(self, pieces: Sequence[Piece]) -> tuple[Span, ...]:
         times: tuple[Span, ...] = ()
         for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
-            times = joined([*times, *(each.span for each in batch if each.kind is Kind.SURPLUS)])
+            times = joined([*times, *(each.span for each in batch if each.kind is DifferenceKind.SURPLUS)])
             self._after_request()
         return times
 
@@ -144,22 +146,22 @@ class Copier:
         """The centre has series that are not carried. The edge may create one later, and then a DELETE matches it."""
         devices = self._schemas.foreign_devices
         scopes = [Scope(piece.span.first, piece.span.last, devices) for piece in pieces if devices]
-        tallies = [tally for table in self._centre.tallies(scopes, by_series=True) for tally in table.values()]
-        return [Span(tally.first, tally.last) for tally in tallies if not self._is_carried(*tally.key)]
+        digests = [digest for table in self._centre.digests(scopes, by_series=True) for digest in table.values()]
+        return [Span(digest.first, digest.last) for digest in digests if not self._is_carried(*digest.key)]
 
     # -- changing the centre -------------------------------------------------------------------------------------------
 
     @contextmanager
     def _outbox(self) -> Iterator[Outbox]:
         """After an error, its content is forgotten. The times stay pending."""
-        outbox = Outbox(self._centre, self.holder, self.counts, self._after_request)
+        outbox = Outbox(self._centre, self.fencing_token, self.counts, self._after_request)
         yield outbox
         outbox.flush()
 
     def _send_all(self, comparison: Comparison, pieces: Sequence[Piece]) -> None:
         with self._outbox() as outbox:
             for batch in comparison.differences(pieces):
-                self._send([each for each in batch if each.kind is not Kind.SURPLUS], outbox)
+                self._send([each for each in batch if each.kind is not DifferenceKind.SURPLUS], outbox)
 
     def _add_missing(self, pieces: Sequence[Piece], link: Link, outcome: Outcome) -> tuple[Span, ...]:
         """An adopted edge may be an old copy. So the centre keeps its own points and values; returns their times."""
@@ -169,25 +171,27 @@ class Copier:
                 sent: list[Difference] = []
                 left: list[Difference] = []
                 for each in batch:
-                    stays = each.kind is Kind.SURPLUS or (each.kind is Kind.UNEQUAL and within(link.kept, each.span))
+                    stays = each.kind is DifferenceKind.SURPLUS or (
+                        each.kind is DifferenceKind.UNEQUAL and within(link.protected_ranges, each.span)
+                    )
                     if stays:
                         left.append(each)
                     else:
                         sent.append(each)
                 self._send(sent, outbox)
                 own = joined([*own, *(each.span for each in left)])
-                unequal = [(each, each.span) for each in left if each.kind is Kind.UNEQUAL]
+                unequal = [(each, each.span) for each in left if each.kind is DifferenceKind.UNEQUAL]
                 self._add_losses(outcome, LossCause.VALUES_KEPT, unequal)
         return own
 
     def _remove(self, surplus: Sequence[Difference], link: Link, outcome: Outcome, outbox: Outbox) -> None:
         self._after_request()
         for each in surplus:
-            free = subtracted([each.span], link.kept)
+            free = subtracted([each.span], link.protected_ranges)
             outbox.add_removals(Removal(each.device, each.name, part.first, part.last) for part in free)
             self.counts.deleted_points += each.points if free == [each.span] else 0
-        kept = [(each, part) for each in surplus for part in within(link.kept, each.span)]
-        self._add_losses(outcome, LossCause.DELETE_NOT_CARRIED, kept)
+        protected = [(each, part) for each in surplus for part in within(link.protected_ranges, each.span)]
+        self._add_losses(outcome, LossCause.DELETE_NOT_CARRIED, protected)
 
     def _add_losses(self, outcome: Outcome, cause: LossCause, lost: Iterable[tuple[Difference, Span]]) -> None:
         database = self._edge.database.path

@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import DeviceRows, joined
 from iotdb_cluster.payloads.packed_rows import CELLS_MAX, pack_rows
-from iotdb_cluster.pipe.side import Route, Side
+from iotdb_cluster.pipe.client import PipeClient, Route
 from iotdb_cluster.types.pipes import Removal
 from iotdb_cluster.types.sizes import MIB
 
@@ -29,11 +29,16 @@ class Counts:
 
 
 class Outbox:
-    """Nothing is certain to be sent before `flush`. `after_request` is called after each request."""
+    """A buffer of writes to the centre.
 
-    def __init__(self, centre: Side, holder: bytes, counts: Counts, after_request: Callable[[], None]) -> None:
+    Nothing is certain to be sent before `flush`. It calls `after_request` after each request.
+    """
+
+    def __init__(
+        self, centre: PipeClient, fencing_token: bytes, counts: Counts, after_request: Callable[[], None]
+    ) -> None:
         self._centre = centre
-        self._holder = holder
+        self._fencing_token = fencing_token
         self._counts = counts
         self._after_request = after_request
         self._rows: list[DeviceRows] = []
@@ -66,7 +71,7 @@ class Outbox:
     def _send_removals(self) -> None:
         removals = self._removals
         self._removals = []
-        self._centre.remove(self._holder, removals)
+        self._centre.remove(self._fencing_token, removals)
         self._after_request()
 
     def _send_rows(self) -> None:
@@ -82,7 +87,7 @@ class Outbox:
         pace = self._centre.pace
         for part, packed in self._requests_of(rows):
             begun_s = pace.timer.now_s()
-            expired = self._centre.write_rows(self._holder, packed, route)
+            expired = self._centre.write_rows(self._fencing_token, packed, route)
             pace.after_write(part.points, begun_s)
             self._counts.points += part.points - expired
             self._counts.expired_points += expired

@@ -23,7 +23,7 @@ class Timer(NamedTuple):
 
 
 class Pace:
-    """`max_kbit` limits the mean rate of both directions together."""
+    """Estimates the speed of a link. `max_kbit` limits the mean rate of both directions together."""
 
     def __init__(self, timer: Timer, max_kbit: float | None = None) -> None:
         self.timer = timer

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from operator import attrgetter
 
 from iotdb_cluster.columns.blocks import ColumnKey
-from iotdb_cluster.pipe.side import Side
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.pipes import PipeSchema
@@ -96,8 +96,8 @@ def unfit_text(database: str, device: str, mine: Measurement, theirs: Measuremen
 class SchemaCopy:
     """Keeps the schema of the centre like that of the edge."""
 
-    _edge: Side
-    _centre: Side
+    _edge: PipeClient
+    _centre: PipeClient
     carried: Carried = field(default_factory=dict)
     left_out: list[str] = field(default_factory=list)
     """A sentence for each series whose points the centre cannot take."""
@@ -114,7 +114,7 @@ class SchemaCopy:
         """Make the next `refresh` look at both sides."""
         self._version = None
 
-    def refresh(self, holder: bytes) -> None:
+    def refresh(self, fencing_token: bytes) -> None:
         """Afterwards, `carried` or `left_out` has each series that the edge had before the call."""
         now_s = self._edge.pace.timer.now_s
         version = self._edge.version()
@@ -128,10 +128,10 @@ class SchemaCopy:
         self._at_edge = self._edge.schema(before)
         self._look_at_s = now_s() + max(LOOK_S, (now_s() - begun_s) / _LOOK_SHARE)
         if is_first or self._at_edge is not before or self.left_out:
-            self._update_centre(holder)
+            self._update_centre(fencing_token)
         self._version = version
 
-    def _update_centre(self, holder: bytes) -> None:
+    def _update_centre(self, fencing_token: bytes) -> None:
         expected = self._at_centre or self._at_edge
         centre = self._centre.schema(expected)
         if centre is not expected:
@@ -141,7 +141,7 @@ class SchemaCopy:
             if not (wanted.devices or wanted.tag_keys):
                 break
             for part in _calls_of(wanted):
-                self._centre.write_schema(holder, part)
+                self._centre.write_schema(fencing_token, part)
             centre = self._centre.schema(_merged(centre, wanted))
             wanted = self._wanted(centre)
         self._declined.update((device, each) for device, own in wanted.devices.items() for each in own)

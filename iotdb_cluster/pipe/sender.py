@@ -18,19 +18,19 @@ from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed
 from iotdb_cluster.metagroup.pipe import LEASE_MS, IncomingPipe, Pipe, PipeOptions, PipeView
 from iotdb_cluster.metagroup.pipe_steps import (
     NO_RECORD,
-    Linking,
     PipeAccepted,
     PipeAdvanced,
     PipeLinked,
     PipeOpened,
-    Turn,
+    Resync,
+    StepId,
 )
 from iotdb_cluster.pipe.agenda import Finished, Task, Work, next_task
+from iotdb_cluster.pipe.client import PipeClient, check_precisions
 from iotdb_cluster.pipe.copier import Copier, Outcome
-from iotdb_cluster.pipe.linking import linking_of
 from iotdb_cluster.pipe.outbox import Counts
+from iotdb_cluster.pipe.resync import resync_of
 from iotdb_cluster.pipe.schemas import SchemaCopy
-from iotdb_cluster.pipe.side import Side, check_precisions
 from iotdb_cluster.pipe.sweep import DailySweep
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, subtracted
 from iotdb_cluster.types.jobs import safe_text
@@ -52,12 +52,15 @@ _REPORT_TIMEOUT_MS = 15_000
 
 
 class PipeSender:
-    """With `once`, it ends when all that was acknowledged before its start is at the centre."""
+    """Holds the lease of a pipe, and replicates its pending time ranges round by round.
+
+    With `once`, it ends when all that was acknowledged before its start is at the centre.
+    """
 
     def __init__(
         self,
-        edge: Side,
-        centre: Side,
+        edge: PipeClient,
+        centre: PipeClient,
         options: PipeOptions,
         *,
         once: bool = False,
@@ -71,7 +74,7 @@ class PipeSender:
         self._may_adopt = may_adopt
         self._random_bytes = random_bytes
         self._timer = centre.pace.timer
-        self._holder = random_bytes(8)
+        self._lease_id = random_bytes(8)
         self._schemas = SchemaCopy(edge, centre)
         self._copier = Copier(edge, centre, self._schemas, self._keep_alive)
         self._jobs = [
@@ -87,7 +90,7 @@ class PipeSender:
         self._has_taken = False
         self._has_lease = False
         self._is_linked = False
-        self._doubts = False
+        self._has_write_in_doubt = False
         """True if a write with an unknown outcome may still arrive."""
         self._logins_at_checkpoint = 0
         now_s = self._timer.now_s()
@@ -164,7 +167,7 @@ class PipeSender:
         self._finished = Finished()
         self._fresh = []
         # A sender that finds its pipe dropped must not bring it back.
-        self._step(PipeOpened(self._options, self._holder, may_create=self._view is None))
+        self._step(PipeOpened(self._options, self._lease_id, may_create=self._view is None))
         self._has_lease = True
 
     def _connect(self) -> None:
@@ -172,20 +175,20 @@ class PipeSender:
         self._open()
         check_precisions(self._edge, self._centre)
         centre = self._centre.view(self._options.name, creates=True)
-        linking = linking_of(self.pipe, self._edge.database, centre, may_adopt=self._may_adopt)
-        if linking is not Linking.DOUBTS:
-            log.info("pipe_compares_all", name=self._options.name, adopts=linking is Linking.ADOPTS)
+        resync = resync_of(self.pipe, self._edge.database, centre, may_adopt=self._may_adopt)
+        if resync is not Resync.SINCE_CHECKPOINT:
+            log.info("pipe_compares_all", name=self._options.name, adopts=resync is Resync.ADOPT)
             number = 0 if centre.incoming is None else centre.incoming.checkpoint
-            self._step(PipeLinked(self._turn(), linking, centre.database.id, number))
-        self._copier.holder = self._random_bytes(8)
-        self._checkpoint(centre.incoming, Linking.DOUBTS)
+            self._step(PipeLinked(self._next_step_id(), resync, centre.database.id, number))
+        self._copier.fencing_token = self._random_bytes(8)
+        self._checkpoint(centre.incoming, Resync.SINCE_CHECKPOINT)
         self._is_linked = True
         self._may_adopt = False
-        if self.pipe.link.kept == (ALL_TIMES,) and not self._centre.count(Scope(*ALL_TIMES[:2]), 1)[0]:
+        if self.pipe.link.protected_ranges == (ALL_TIMES,) and not self._centre.count(Scope(*ALL_TIMES[:2]), 1)[0]:
             self._finished.without_surplus.append(ALL_TIMES)
         self._schemas.forget()
 
-    def _checkpoint(self, expected: IncomingPipe | None, linking: Linking) -> None:
+    def _checkpoint(self, expected: IncomingPipe | None, resync: Resync) -> None:
         """Store the next number at the centre, and then at the edge. A side that goes back in time loses it."""
         assert self._view is not None, "the pipe is open"
         pipe = self.pipe
@@ -196,7 +199,7 @@ class PipeSender:
             source=self._edge.database,
             source_created_ms=pipe.created_ms,
             origins=() if into_edge is None else (into_edge.source.id, *into_edge.origins),
-            holder=self._copier.holder,
+            fencing_token=self._copier.fencing_token,
             checkpoint=pipe.link.checkpoint + 1,
             interval_ms=self._options.interval_ms,
             reported_lag_ms=pipe.lag_ms(self._view.now_ms),
@@ -207,8 +210,8 @@ class PipeSender:
         number = NO_RECORD if expected is None else expected.checkpoint
         self._centre.step(PipeAccepted(record, source, number))
         if self._centre.login_count != self._logins_at_checkpoint:
-            linking = Linking.DOUBTS  # The centre may have been set back while the connection was lost.
-        self._step(PipeLinked(self._turn(), linking, self._centre.database.id, record.checkpoint))
+            resync = Resync.SINCE_CHECKPOINT  # The centre may have been set back while the connection was lost.
+        self._step(PipeLinked(self._next_step_id(), resync, self._centre.database.id, record.checkpoint))
         self._record = record
         self._logins_at_checkpoint = self._centre.login_count
         self._checkpoint_at_s = self._timer.now_s()
@@ -221,8 +224,8 @@ class PipeSender:
 
     def _next_checkpoint(self) -> None:
         self._advance()
-        self._checkpoint(self._record, Linking.DOUBTS if self._doubts else Linking.CONFIRMS)
-        self._doubts = False
+        self._checkpoint(self._record, Resync.SINCE_CHECKPOINT if self._has_write_in_doubt else Resync.NONE)
+        self._has_write_in_doubt = False
 
     # -- one interval --------------------------------------------------------------------------------------------------
 
@@ -233,7 +236,7 @@ class PipeSender:
         if not (self.once and self._has_taken):
             self._advance(takes=True)
             self._has_taken = True
-        self._schemas.refresh(self._copier.holder)
+        self._schemas.refresh(self._copier.fencing_token)
         if self._left_out() != self.pipe.left_out:
             for sentence in self._schemas.left_out[:100]:
                 log.warning("pipe_series_left_out", name=self._options.name, why=sentence)
@@ -303,7 +306,7 @@ class PipeSender:
         pipe = self.pipe
         swept = self._sweep.end if self._sweep is not None and self._sweep.span is None else None
         step = PipeAdvanced(
-            self._turn(),
+            self._next_step_id(),
             sent=tuple(finished.sent),
             checked=tuple(finished.checked),
             without_surplus=tuple(finished.without_surplus),
@@ -324,8 +327,8 @@ class PipeSender:
         self._view = self._edge.step(step)
         self._stepped_at_s = self._timer.now_s()
 
-    def _turn(self) -> Turn:
-        return Turn(self._options.name, self._holder, self.pipe.changes.round)
+    def _next_step_id(self) -> StepId:
+        return StepId(self._options.name, self._lease_id, self.pipe.changes.round)
 
     def _left_out(self) -> str:
         sentences = self._schemas.left_out
@@ -360,7 +363,7 @@ class PipeSender:
 
     def _after_failure(self, error: RequestError) -> None:
         if self._is_linked:
-            self._doubts = True
+            self._has_write_in_doubt = True
             self._centre.pace.after_failure()
             with suppress(RequestError):  # The pieces are compared again.
                 self._advance()

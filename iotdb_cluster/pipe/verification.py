@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 from datetime import UTC
 
 from iotdb_cluster.controllers.retention.pipe_reports import exact_time_text
-from iotdb_cluster.pipe.comparison import Comparison, Difference, Kind
+from iotdb_cluster.pipe.client import PipeClient, check_precisions
+from iotdb_cluster.pipe.comparison import Comparison, Difference, DifferenceKind
 from iotdb_cluster.pipe.pieces import Pieces, Selection
 from iotdb_cluster.pipe.schemas import device_differences, series_text, unfit_text
-from iotdb_cluster.pipe.side import Side, check_precisions
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined
-from iotdb_cluster.types.pipes import TALLY_MAX_POINTS, PipeSchema
+from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, PipeSchema
 from iotdb_cluster.types.wording import counted
 
 WAIT_MAX_S = 120.0
@@ -20,9 +20,9 @@ _ASK_S = 0.5
 _TIMES_NAMED = 3
 
 _WORDS = {
-    Kind.MISSING: "missing at the centre",
-    Kind.SURPLUS: "only at the centre",
-    Kind.UNEQUAL: "with another value at the centre",
+    DifferenceKind.MISSING: "missing at the centre",
+    DifferenceKind.SURPLUS: "only at the centre",
+    DifferenceKind.UNEQUAL: "with another value at the centre",
 }
 
 
@@ -43,9 +43,14 @@ class Verdict:
 
 
 class Verification:
-    """`with_surplus`: points and series that only the centre has count, too. `show` gets a note on the progress."""
+    """One comparison of all series and points of a pipe.
 
-    def __init__(self, edge: Side, centre: Side, name: str, *, with_surplus: bool, show: Callable[[str], None]) -> None:
+    With `with_surplus`, points and series that only the centre has count, too. `show` gets a note on the progress.
+    """
+
+    def __init__(
+        self, edge: PipeClient, centre: PipeClient, name: str, *, with_surplus: bool, show: Callable[[str], None]
+    ) -> None:
         self._edge = edge
         self._centre = centre
         self._name = name
@@ -87,10 +92,12 @@ class Verification:
                 found += [f"{series_text(database, device, one.name)} is only at the centre" for one in each.missing]
         return sorted(found)
 
-    def _compare(self, spans: Sequence[Span], devices: tuple[str, ...] | None) -> dict[tuple[str, Kind], _Finding]:
-        findings: dict[tuple[str, Kind], _Finding] = {}
+    def _compare(
+        self, spans: Sequence[Span], devices: tuple[str, ...] | None
+    ) -> dict[tuple[str, DifferenceKind], _Finding]:
+        findings: dict[tuple[str, DifferenceKind], _Finding] = {}
         for batch in self._differences(spans, devices):
-            by_key: dict[tuple[str, Kind], list[Difference]] = {}
+            by_key: dict[tuple[str, DifferenceKind], list[Difference]] = {}
             for each in batch:
                 by_key.setdefault((each.device, each.kind), []).append(each)
             for key, own in by_key.items():
@@ -112,7 +119,7 @@ class Verification:
         comparison = Comparison(self._edge, self._centre, with_surplus=self._with_surplus)
         for first, last, _ in spans:
             while first <= last:
-                piece = pieces.first_of(Span(first, last), TALLY_MAX_POINTS // 2, selection)
+                piece = pieces.first_of(Span(first, last), DIGEST_MAX_POINTS // 2, selection)
                 yield from comparison.differences([piece])
                 self._points += piece.points
                 first = piece.span.last + 1
@@ -132,7 +139,7 @@ class Verification:
             view = self._edge.view(self._name)
         return False
 
-    def _sentence(self, device: str, kind: Kind, finding: _Finding) -> str:
+    def _sentence(self, device: str, kind: DifferenceKind, finding: _Finding) -> str:
         spans = finding.spans
         if len(spans) > _TIMES_NAMED:
             spans = (*spans[: _TIMES_NAMED - 1], Span(spans[_TIMES_NAMED - 1].first, spans[-1].last))

@@ -170,7 +170,7 @@ def client_service(
         "pipeView": Method(pipes.view, SESSION, pipe_refusal),
         "pipeStep": Method(pipes.step, SESSION, pipe_refusal),
         "pipeSchema": Method(pipes.schema, SESSION, pipe_refusal),
-        "pipeTallies": Method(pipes.tallies, SESSION, pipe_refusal),
+        "pipeTallies": Method(pipes.digests, SESSION, pipe_refusal),
         "pipeSeries": Method(pipes.series, SESSION, pipe_refusal),
         "pipeRows": Method(pipes.rows, SESSION, pipe_refusal),
         "pipeRemovals": Method(pipes.removals, SESSION, pipe_refusal),

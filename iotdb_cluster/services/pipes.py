@@ -57,9 +57,9 @@ class PipeService:
         schema = await contents.schema_of(call, read_all(codec.read_database, "database", database))
         return _answer(b"" if codec.schema_digest(schema) == known else codec.encode_schema(schema))
 
-    async def tallies(self, session_id: int, request: bytes, session: Session) -> structs.PipeAnswer:
-        asked = read_all(codec.read_tally_request, "request for tallies", request)
-        return _answer(codec.encode_tallies(await contents.tallies(PipeCall(self._node, session), asked)))
+    async def digests(self, session_id: int, request: bytes, session: Session) -> structs.PipeAnswer:
+        asked = read_all(codec.read_digest_request, "request for digests", request)
+        return _answer(codec.encode_digests(await contents.digests(PipeCall(self._node, session), asked)))
 
     async def series(self, session_id: int, sender: bytes, schema: bytes, session: Session) -> structs.PipeAnswer:
         wanted = read_all(codec.read_schema, "schema", schema)

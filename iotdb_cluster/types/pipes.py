@@ -19,7 +19,7 @@ from iotdb_cluster.types.ttl_rules import expired_for
 PIPE_JOB = "pipe"
 """The kind of job as which a sender reports to both sides."""
 
-TALLY_MAX_POINTS = 16_000_000
+DIGEST_MAX_POINTS = 16_000_000
 """A node counts at most about so many points for one call. That takes about a second."""
 SCOPES_MAX = 64
 
@@ -47,8 +47,8 @@ class Database(NamedTuple):
     id: bytes
 
 
-class Tally(NamedTuple):
-    """The points of a series within some times, or those of a `WHOLE_DEVICE`. There is at least one."""
+class RangeDigest(NamedTuple):
+    """Count and checksum of the points of a series, or of a `WHOLE_DEVICE`, in a time range. There is at least one."""
 
     device: str
     name: str
@@ -61,11 +61,11 @@ class Tally(NamedTuple):
     def key(self) -> tuple[str, str]:
         return self.device, self.name
 
-    def with_more(self, other: "Tally") -> "Tally":
+    def with_more(self, other: "RangeDigest") -> "RangeDigest":
         """Checksums add up, so it does not matter how the points were divided."""
         checksum = (self.checksum + other.checksum) % (1 << 64)
         first, last = min(self.first, other.first), max(self.last, other.last)
-        return Tally(self.device, self.name, self.points + other.points, checksum, first, last)
+        return RangeDigest(self.device, self.name, self.points + other.points, checksum, first, last)
 
 
 class Scope(NamedTuple):
@@ -76,13 +76,13 @@ class Scope(NamedTuple):
     devices: tuple[str, ...] | None = None
 
 
-class TallyRequest(NamedTuple):
-    """Asks for the tallies of each of some scopes."""
+class DigestRequest(NamedTuple):
+    """Asks for the digests of each of some scopes."""
 
     database: Database
     scopes: tuple[Scope, ...]
     by_series: bool = False
-    max_points: int = TALLY_MAX_POINTS
+    max_points: int = DIGEST_MAX_POINTS
     """For all scopes together. It does not apply to a single time, which could not be divided."""
 
 
@@ -105,11 +105,11 @@ class ExpiredTimes:
         return min(self.rules.values(), default=LEAST_TIME)
 
 
-class Tallies(NamedTuple):
-    by_scope: tuple[tuple[Tally, ...], ...]
+class DigestResponse(NamedTuple):
+    by_scope: tuple[tuple[RangeDigest, ...], ...]
     """For the first scopes of a request, as many as fit into its `max_points`, but at least one."""
     is_complete: bool
-    """False if the first scope alone has more points. Its tallies then cover only some of them."""
+    """False if the first scope alone has more points. Its digests then cover only some of them."""
     deleted: ExpiredTimes
     """How far expiry may ever have deleted points, including the time of the count."""
     refused: ExpiredTimes
@@ -134,7 +134,7 @@ class Removal(NamedTuple):
 
 
 class Sender(NamedTuple):
-    """Names the sender of a write to the target. The centre takes writes only from its present `holder`."""
+    """Names the sender of a write to the target. The centre takes writes only with its present `fencing_token`."""
 
     target: Database
-    holder: bytes
+    fencing_token: bytes

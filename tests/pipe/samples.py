@@ -13,14 +13,14 @@ from iotdb_cluster.payloads import pipes as codec
 from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.pipes import (
     Database,
+    DigestRequest,
+    DigestResponse,
     ExpiredTimes,
     PipeSchema,
+    RangeDigest,
     Removal,
     Scope,
     Sender,
-    Tallies,
-    Tally,
-    TallyRequest,
 )
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
@@ -42,19 +42,22 @@ ROWS = DeviceRows(
 
 SOURCE, TARGET = Database("root.plant", b"source-1"), Database("root.ulm", b"target-1")
 _TAGGED = (Measurement("bar", DataType.DOUBLE, Encoding.PLAIN, Compression.SNAPPY, (("tag:unit", "bär"),)),)
-_TALLIES = (Tally(".a", "v", 3, 2**64 - 1, LEAST_TIME, 5), Tally(".b", "", 1, 0, GREATEST_TIME, GREATEST_TIME))
+_DIGESTS = (
+    RangeDigest(".a", "v", 3, 2**64 - 1, LEAST_TIME, 5),
+    RangeDigest(".b", "", 1, 0, GREATEST_TIME, GREATEST_TIME),
+)
 
 CALLS = {
     "sender": (Sender(TARGET, b"holder"), codec.encode_sender, codec.read_sender),
     "request": (
-        TallyRequest(TARGET, (Scope(LEAST_TIME, 5), Scope(6, 7, ()), Scope(8, 9, ("", ".a"))), True, 77),
-        codec.encode_tally_request,
-        codec.read_tally_request,
+        DigestRequest(TARGET, (Scope(LEAST_TIME, 5), Scope(6, 7, ()), Scope(8, 9, ("", ".a"))), True, 77),
+        codec.encode_digest_request,
+        codec.read_digest_request,
     ),
-    "tallies": (
-        Tallies((_TALLIES, (), _TALLIES[:1]), True, ExpiredTimes({"": 4, ".**": 5}), ExpiredTimes({".a": 6})),
-        codec.encode_tallies,
-        codec.read_tallies,
+    "digests": (
+        DigestResponse((_DIGESTS, (), _DIGESTS[:1]), True, ExpiredTimes({"": 4, ".**": 5}), ExpiredTimes({".a": 6})),
+        codec.encode_digests,
+        codec.read_digests,
     ),
     "schema": (
         PipeSchema({"": _TAGGED, ".a": (), ".b": _TAGGED}, ((".line", ("hall", "site")),)),
@@ -72,7 +75,7 @@ OUTGOING = Pipe(
     options=OPTIONS,
     user="sender",
     created_ms=7,
-    holder=b"holder",
+    lease_id=b"holder",
     stepped_at_ms=8,
     changes=Backlog(9, (_WRITTEN, _DELETED), (Span(10, 11),)),
     checks=Backlog(12, (Span(13, 14),), (Span(15, 16),)),
@@ -89,13 +92,13 @@ INCOMING = IncomingPipe(
 PIPES = Pipes((OUTGOING,), (INCOMING,))
 VIEW = PipeView(SOURCE, 33, OUTGOING, INCOMING)
 
-_TURN = steps.Turn("ulm", b"holder", 9)
+_STEP_ID = steps.StepId("ulm", b"holder", 9)
 STEPS = [
     steps.PipeOpened(OPTIONS, b"holder", True, "sender", 34),
     steps.PipeAdvanced(
-        _TURN, (_DELETED,), (Span(13, 13),), (Span(20, 20),), (_LOSS,), "a", Sweep(35, 36), True, True, 37
+        _STEP_ID, (_DELETED,), (Span(13, 13),), (Span(20, 20),), (_LOSS,), "a", Sweep(35, 36), True, True, 37
     ),
-    steps.PipeLinked(_TURN, steps.Linking.ADOPTS, b"target-2", 38),
+    steps.PipeLinked(_STEP_ID, steps.Resync.ADOPT, b"target-2", 38),
     steps.PipeAccepted(INCOMING, SOURCE.id, 27),
     steps.PipeDropped("ulm"),
     steps.PipeLossesCleared("ulm"),

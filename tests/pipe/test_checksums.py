@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows
-from iotdb_cluster.columns.checksums import tallies_of
+from iotdb_cluster.columns.checksums import digests_of
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.pipe.side import add_tallies
-from iotdb_cluster.types.pipes import Tally
+from iotdb_cluster.pipe.client import add_digests
+from iotdb_cluster.types.pipes import RangeDigest
 from iotdb_cluster.types.schema import DataType
 from tests.pipe.samples import ROWS
 
@@ -39,19 +39,19 @@ def hash_of(name, data_type, time, value):
 def total(parts, *, by_series):
     found = {}
     for part in parts:
-        add_tallies(found, list(tallies_of(part, by_series=by_series)))
+        add_digests(found, list(digests_of(part, by_series=by_series)))
     return found
 
 
 @pytest.mark.parametrize("by_series", [False, True])
 @pytest.mark.parametrize("cut", [1, 2, 3])
-def test_the_tallies_of_any_parts_add_up_to_the_sum_of_the_hashes(by_series, cut):
+def test_the_digests_of_any_parts_add_up_to_the_sum_of_the_hashes(by_series, cut):
     expected = {}
     devices, times = np.repeat(ROWS.devices, ROWS.counts).tolist(), ROWS.times.tolist()
     for (name, data_type), column in ROWS.columns.items():
         for row in range(len(ROWS)) if column.valid is None else np.flatnonzero(column.valid):
             checksum, time = hash_of(name, data_type, times[row], column.values[row]), times[row]
-            add_tallies(expected, [Tally(devices[row], name * by_series, 1, checksum, time, time)])
+            add_digests(expected, [RangeDigest(devices[row], name * by_series, 1, checksum, time, time)])
     assert expected == total([ROWS.slice(0, cut), ROWS.slice(cut, len(ROWS))], by_series=by_series)
 
 
@@ -68,7 +68,7 @@ def test_each_small_difference_changes_the_checksum():
     def checksum(values, times=(1, 2), name="v", data_type=DataType.DOUBLE):
         column = Column(np.array(values).view(np.int64 if data_type is DataType.INT64 else np.float64))
         rows = DeviceRows((".d",), np.array([2], ENDS), np.array(times), {(name, data_type): column})
-        return next(tallies_of(rows, by_series=False)).checksum
+        return next(digests_of(rows, by_series=False)).checksum
 
     checksums = [
         checksum([0.0, 1.0]),

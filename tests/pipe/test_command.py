@@ -11,9 +11,9 @@ from iotdb_cluster.cli.main import app
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.metagroup import introductions
 from iotdb_cluster.metagroup.pipe import PipeOptions
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pace import Pace, Timer
 from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.pipe.side import Side
 from iotdb_cluster.standard_sql.engine import Engine, parse
 from iotdb_cluster.types.formats import FORMAT_5
 from tests.gateway.rig import gateway, metrics
@@ -197,8 +197,8 @@ class TestOnNodes:
                 before, cut = link.sent_bytes + link.received_bytes, 23 * turn
                 link.fail_after(cut)
                 with (
-                    Side("edge", edge.addresses, "root", "root", SOURCE, Pace(timer)) as near,
-                    Side("centre", [link.address], "root", "root", TARGET, Pace(timer)) as far,
+                    PipeClient("edge", edge.addresses, "root", "root", SOURCE, Pace(timer)) as near,
+                    PipeClient("centre", [link.address], "root", "root", TARGET, Pace(timer)) as far,
                 ):
                     sender = PipeSender(near, far, PipeOptions("ulm", SOURCE, "", TARGET, 1_000, True), once=True)
                     sender.run()

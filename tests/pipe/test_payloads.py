@@ -20,7 +20,7 @@ from iotdb_cluster.payloads import pipes as codec
 from iotdb_cluster.payloads.packed_rows import CELLS_MAX, pack_rows, unpack_rows
 from iotdb_cluster.payloads.reader import PayloadReader, blob, i32, read_all
 from iotdb_cluster.types.formats import FORMAT_6
-from iotdb_cluster.types.pipes import PipeSchema, Scope, TallyRequest
+from iotdb_cluster.types.pipes import DigestRequest, PipeSchema, Scope
 from iotdb_cluster.types.schema import DataType
 from tests.metagroup.story import Story
 from tests.pipe import samples
@@ -91,16 +91,16 @@ def test_the_unpacked_size_is_checked_first(size):
 
 def test_a_few_bytes_cannot_stand_for_any_number_of_names(monkeypatch):
     monkeypatch.setattr(packed_rows, "NAMES_MAX", 1_000)
-    data = codec.encode_tally_request(TallyRequest(samples.TARGET, (Scope(0, 1, ("",) * 1_001),)))
+    data = codec.encode_digest_request(DigestRequest(samples.TARGET, (Scope(0, 1, ("",) * 1_001),)))
     with pytest.raises(MalformedInput, match="1001 names"):
-        read_all(codec.read_tally_request, "sample", data)
+        read_all(codec.read_digest_request, "sample", data)
 
 
 @pytest.mark.parametrize("count", [0, 65])
 def test_a_request_has_a_bounded_number_of_scopes(count):
-    data = codec.encode_tally_request(TallyRequest(samples.TARGET, (Scope(0, 1),) * count))
+    data = codec.encode_digest_request(DigestRequest(samples.TARGET, (Scope(0, 1),) * count))
     with pytest.raises(MalformedInput, match=f"has {count} scopes"):
-        read_all(codec.read_tally_request, "sample", data)
+        read_all(codec.read_digest_request, "sample", data)
 
 
 @pytest.mark.parametrize("name", samples.CALLS)

@@ -140,7 +140,7 @@ class Story:
             losses = [
                 loss
                 for loss in self.scene.queries.losses
-                if loss.query in queries and (loss.cause is not LossCause.LEFT_OUT or device in loss.detail.split("."))
+                if loss.owner in queries and (loss.cause is not LossCause.LEFT_OUT or device in loss.detail.split("."))
             ]
             expected = (
                 self.scene.weighted(device, window_ms, self.call) if self.call else self.scene.sums(device, window_ms)

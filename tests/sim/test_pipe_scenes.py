@@ -8,7 +8,7 @@ from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.metagroup import pipes
 from iotdb_cluster.metagroup.continuous_query import LossCause
-from iotdb_cluster.metagroup.pipe_steps import Linking
+from iotdb_cluster.metagroup.pipe_steps import Resync
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.pipe import agenda, schemas, sender, sweep
 from iotdb_cluster.pipe.comparison import Comparison
@@ -290,11 +290,11 @@ def repeats_the_deletes(self, spans, link):
         for device, own in self._schemas.carried.items()
         for name, _ in own
     ]
-    self._centre.remove(self.holder, removals)
+    self._centre.remove(self.fencing_token, removals)
     return agenda.Outcome(list(spans))
 
 
-async def takes_any_holder(call, sender):
+async def takes_any_fencing_token(call, sender):
     return await call.state_with(sender.target)
 
 
@@ -304,18 +304,18 @@ def with_link(method, **changed):
 
 
 def taking_for(wrong, taken):
-    original = sender.linking_of
+    original = sender.resync_of
 
-    def linking_of(pipe, source, centre, *, may_adopt):
+    def resync_of(pipe, source, centre, *, may_adopt):
         found = original(pipe, source, centre, may_adopt=True)
         return taken if found is wrong and pipe.link.target_id else found
 
-    return linking_of
+    return resync_of
 
 
-def never_doubting(original):
+def without_resync_since_checkpoint(original):
     def _linked(pipe, step):
-        return original(pipe, step._replace(linking=Linking.CONFIRMS) if step.linking is Linking.DOUBTS else step)
+        return original(pipe, step._replace(resync=Resync.NONE) if step.resync is Resync.SINCE_CHECKPOINT else step)
 
     return _linked
 
@@ -353,15 +353,18 @@ STORIES = [
         ),
     ),
     (an_edge_is_replaced, planting((Copier, "check", with_link("check", is_adopted=False)))),
-    (an_edge_is_replaced, planting((Copier, "carry_deletes", with_link("carry_deletes", kept=())))),
+    (an_edge_is_replaced, planting((Copier, "carry_deletes", with_link("carry_deletes", protected_ranges=())))),
     (
         a_replaced_edge_gets_its_series_only_later,
         planting((Copier, "_times_of_foreign_series", lambda self, pieces: [])),
     ),
-    (an_edge_goes_back_in_time, planting((sender, "linking_of", taking_for(Linking.ADOPTS, Linking.DOUBTS)))),
-    (a_centre_goes_back_in_time, planting((sender, "linking_of", taking_for(Linking.RESENDS, Linking.DOUBTS)))),
-    (a_centre_goes_back_between_two_checkpoints, planting((pipes, "_linked", never_doubting(pipes._linked)))),
-    (an_outdated_write_arrives_late, planting((centre, "_state_of_holder", takes_any_holder))),
+    (an_edge_goes_back_in_time, planting((sender, "resync_of", taking_for(Resync.ADOPT, Resync.SINCE_CHECKPOINT)))),
+    (a_centre_goes_back_in_time, planting((sender, "resync_of", taking_for(Resync.ALL, Resync.SINCE_CHECKPOINT)))),
+    (
+        a_centre_goes_back_between_two_checkpoints,
+        planting((pipes, "_linked", without_resync_since_checkpoint(pipes._linked))),
+    ),
+    (an_outdated_write_arrives_late, planting((centre, "_fenced_state", takes_any_fencing_token))),
     (
         a_series_has_another_type_at_the_centre,
         planting((schemas, "unfit_text", lambda database, device, mine, theirs: "")),

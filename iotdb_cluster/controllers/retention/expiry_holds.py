@@ -86,7 +86,7 @@ class ExpiryHolds:
         allowed = self._allowed(needed, max_wait if self._now - since >= max_wait else None)
         pipe_wait = PipeWait.LASTS
         if self._pipes and is_disk_low:
-            pipe_wait = PipeWait.ENDS if knows_changes else PipeWait.ENDS_BLINDLY
+            pipe_wait = PipeWait.ENDS if knows_changes else PipeWait.ENDS_WITHOUT_REPORT
         else:
             allowed = self._until_unsent(allowed, self._pipes, knows_changes=knows_changes)
         cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}

@@ -66,7 +66,7 @@ def query_reports(state: MetaState, time_ns: int) -> tuple[QueryReport, ...]:
                 first_loss=_first_loss(state, query.name),
             )
         )
-    for name in sorted({loss.query for loss in queries.losses} - {query.name for query in queries.queries}):
+    for name in sorted({loss.owner for loss in queries.losses} - {query.name for query in queries.queries}):
         losses, first_loss = len(queries.losses_of(name)), _first_loss(state, name)
         reports.append(QueryReport(name, is_dropped=True, losses=losses, first_loss=first_loss))
     return tuple(reports)

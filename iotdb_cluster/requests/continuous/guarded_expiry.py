@@ -88,7 +88,7 @@ class GuardedExpiries:
                 return
             if await self._enter(step, deadline, attempts_left):
                 for loss in step.losses:
-                    log.warning("expired_before_computed", query=loss.query, database=database)
+                    log.warning("expired_before_computed", query=loss.owner, database=database)
                 break
         await self._tell_groups(await self._fresh_state(deadline), refusal, deadline)
 

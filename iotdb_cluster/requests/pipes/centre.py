@@ -17,7 +17,7 @@ from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP
 from iotdb_cluster.requests.pipes.call import PipeCall
 from iotdb_cluster.requests.pipes.contents import Columns, columns_of, schema_of
-from iotdb_cluster.requests.pipes.edge import check_holder
+from iotdb_cluster.requests.pipes.edge import check_id
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.requests.series_copies import create_copies
 from iotdb_cluster.requests.writes import Writes
@@ -47,8 +47,8 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
     check_pipe_name(pipe.name)
     if len(pipe.origins) > ORIGINS_MAX:
         raise PipeRefused(f"the points of {pipe.name} would pass more than {ORIGINS_MAX} pipes: shorten the chain")
-    for each in (pipe.holder, pipe.source.id, *pipe.origins):
-        check_holder(each)
+    for each in (pipe.fencing_token, pipe.source.id, *pipe.origins):
+        check_id(each)
     state = await call.state_with(pipe.target)
     call.permissions.require(INSERT_TIMESERIES, [pipe.target.path])
     pipe = pipe._replace(
@@ -72,7 +72,7 @@ async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: P
 
     What cannot be done is left as it is, such as a series below another one. The sender sees that in the schema.
     """
-    await _state_of_holder(call, sender)
+    await _fenced_state(call, sender)
     target = sender.target.path
     call.permissions.require(CREATE_TIMESERIES, [target])
     for device in (*wanted.devices, *(path for path, _ in wanted.tag_keys)):
@@ -89,7 +89,7 @@ async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: P
 
 async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: DeviceRows) -> int:
     """Returns how many points were refused as expired. Raises any other refusal."""
-    await _state_of_holder(call, sender)
+    await _fenced_state(call, sender)
     _check_columns(rows, await columns_of(call, sender.target))
     rows = replace(rows, devices=tuple([sender.target.path + device for device in rows.devices])).with_values()
     # Packed rows that fit into a message may be many times too large for an entry of the log.
@@ -115,7 +115,7 @@ async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
 
 
 async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
-    state = await _state_of_holder(call, sender)
+    state = await _fenced_state(call, sender)
     target = sender.target.path
     series = [paths.series_path(target + each.device, each.name) for each in removals]
     for path, removal in zip(series, removals, strict=True):
@@ -134,12 +134,12 @@ async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Remov
         await _to_devices(call, target, plans)
 
 
-async def _state_of_holder(call: PipeCall, sender: Sender) -> MetaState:
+async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:
     """A former sender, or a former connection of this one, must not put back an outdated value."""
     state = await call.state_with(sender.target)
     call.permissions.require(INSERT_TIMESERIES, [sender.target.path])
     pipe = state.pipes.writer_of(sender.target.path)
-    if pipe is None or pipe.holder != sender.holder:
+    if pipe is None or pipe.fencing_token != sender.fencing_token:
         raise ChangeRunning(f"the pipe to {sender.target.path} was dropped at the centre, or has another sender")
     return state
 

@@ -1,4 +1,4 @@
-"""Describes what a database has, so that a sender can compare two of them: its schema, and tallies of its points."""
+"""Describes what a database has, so that a sender can compare two of them: its schema, and digests of its points."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.columns.checksums import tallies_of
+from iotdb_cluster.columns.checksums import digests_of
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
@@ -20,20 +20,20 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan, RowChoice
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
-    TALLY_MAX_POINTS,
+    DIGEST_MAX_POINTS,
     Database,
+    DigestRequest,
+    DigestResponse,
     ExpiredTimes,
     PipeSchema,
+    RangeDigest,
     Scope,
-    Tallies,
-    Tally,
-    TallyRequest,
 )
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Measurement
 
 _CACHED_DEVICES = 200_000
-_TALLIES_MAX = 100_000
+_DIGESTS_MAX = 100_000
 
 Columns = Mapping[str, frozenset[ColumnKey]]
 """The names and types of the series of each device, by its relative path."""
@@ -82,13 +82,13 @@ async def columns_of(call: PipeCall, database: Database) -> Columns:
     return known.columns
 
 
-async def tallies(call: PipeCall, request: TallyRequest) -> Tallies:
+async def digests(call: PipeCall, request: DigestRequest) -> DigestResponse:
     database = request.database
     await call.state_with(database)
     known = await columns_of(call, database)
     every = [database.path + device for device in sorted(known)]
-    by_scope: list[tuple[Tally, ...]] = []
-    points_left = min(max(1, request.max_points), TALLY_MAX_POINTS)
+    by_scope: list[tuple[RangeDigest, ...]] = []
+    points_left = min(max(1, request.max_points), DIGEST_MAX_POINTS)
     is_complete = True
     for scope in request.scopes:
         named = None if scope.devices is None else sorted(known.keys() & set(scope.devices))
@@ -97,28 +97,28 @@ async def tallies(call: PipeCall, request: TallyRequest) -> Tallies:
         if is_whole or not by_scope:
             by_scope.append(found)
             is_complete = is_whole
-        points_left -= sum(tally.points for tally in found)
-        if not is_whole or points_left <= 0 or sum(map(len, by_scope)) > _TALLIES_MAX:
+        points_left -= sum(digest.points for digest in found)
+        if not is_whole or points_left <= 0 or sum(map(len, by_scope)) > _DIGESTS_MAX:
             break
     # Expiry goes on during the scan, and so may a DROP.
     state = await call.state_with(database)
     by_ttl = expiry_in(database.path, expiry_of(state, call.node.agreed_time_ns()))
     deleted = _relative(database, _deleted_in(state, database.path, by_ttl))
     refused = _relative(database, by_ttl)
-    return Tallies(tuple(by_scope), is_complete, deleted, refused)
+    return DigestResponse(tuple(by_scope), is_complete, deleted, refused)
 
 
 async def _count(
-    call: PipeCall, request: TallyRequest, scope: Scope, waiting: Sequence[str]
-) -> tuple[tuple[Tally, ...], bool]:
-    """The tallies of a scope with these devices, and whether they are complete."""
-    found: dict[tuple[str, str], Tally] = {}
+    call: PipeCall, request: DigestRequest, scope: Scope, waiting: Sequence[str]
+) -> tuple[tuple[RangeDigest, ...], bool]:
+    """The digests of a scope with these devices, and whether they are complete."""
+    found: dict[tuple[str, str], RangeDigest] = {}
     points = 0
     resume = None
     begin = len(request.database.path)
     max_points = request.max_points
     while waiting and scope.first <= scope.last:
-        if (points > max_points or len(found) > _TALLIES_MAX) and scope.first < scope.last:
+        if (points > max_points or len(found) > _DIGESTS_MAX) and scope.first < scope.last:
             return tuple(found.values()), False
         offered = waiting[:SCAN_MAX_DEVICES]
         scan = DeviceScan(offered, None, scope.first, scope.last, RowChoice.WITH_VALUES, resume)
@@ -127,9 +127,9 @@ async def _count(
         filled = np.flatnonzero(page.counts)
         devices = tuple([read[at][begin:] for at in filled.tolist()])
         rows = DeviceRows(devices, np.cumsum(page.counts[filled], dtype=ENDS), page.times, page.columns)
-        for tally in tallies_of(rows, by_series=request.by_series):
-            found[tally.key] = found[tally.key].with_more(tally) if tally.key in found else tally
-            points += tally.points
+        for digest in digests_of(rows, by_series=request.by_series):
+            found[digest.key] = found[digest.key].with_more(digest) if digest.key in found else digest
+            points += digest.points
         done = set(read)
         resume = page.resume
         unfinished = [] if resume is None else read[-1:]

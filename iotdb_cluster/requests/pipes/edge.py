@@ -27,13 +27,13 @@ from iotdb_cluster.types.pipes import check_pipe_name
 from iotdb_cluster.types.plans import TakeChangesPlan
 
 _SPANS_MAX = 4_096
-_HOLDER_MAX_BYTES = 16
+_ID_MAX_BYTES = 16
 
 
 async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
     node = call.node
     options = _checked(step.options)
-    check_holder(step.holder)
+    check_id(step.lease_id)
     state = await _permitted_state(call, options.database)
     step = step._replace(options=options, user=call.session.user, at_ms=call.now_ms)
     if state.pipes.find(options.name) is None:
@@ -48,20 +48,20 @@ async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
 async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeView:
     state = await call.fresh_state()
     call.permissions.require(USE_PIPE, [ROOT])
-    database = state.pipes.named(step.turn.name).options.database
+    database = state.pipes.named(step.id.name).options.database
     call.permissions.require(READ_TIMESERIES, [database])
     if isinstance(step, PipeLinked):
-        check_holder(step.target_id)
+        check_id(step.target_id)
     else:
         step = _bounded(step)._replace(at_ms=call.now_ms)
         if step.takes:
             await call.node.group_client.retry_while_moving(partial(_collect, call, database), call.deadline)
-    return call.view(await call.enter(state, step), database, step.turn.name)
+    return call.view(await call.enter(state, step), database, step.id.name)
 
 
-def check_holder(holder: bytes) -> None:
-    if not 0 < len(holder) <= _HOLDER_MAX_BYTES:
-        raise ValueRefused(f"an id in a pipe has 1 to {_HOLDER_MAX_BYTES} bytes, not {len(holder)}")
+def check_id(identifier: bytes) -> None:
+    if not 0 < len(identifier) <= _ID_MAX_BYTES:
+        raise ValueRefused(f"an id in a pipe has 1 to {_ID_MAX_BYTES} bytes, not {len(identifier)}")
 
 
 async def _permitted_state(call: PipeCall, path: str) -> MetaState:
@@ -79,7 +79,7 @@ def _bounded(step: PipeAdvanced) -> PipeAdvanced:
     count = sum(map(len, (step.sent, step.checked, step.without_surplus, step.losses)))
     if count > _SPANS_MAX:
         raise ValueRefused(f"a step of a pipe has {count} ranges of times, but the limit is {_SPANS_MAX}")
-    losses = tuple(loss._replace(query=step.turn.name, detail=safe_text(loss.detail)) for loss in step.losses)
+    losses = tuple(loss._replace(owner=step.id.name, detail=safe_text(loss.detail)) for loss in step.losses)
     return step._replace(losses=losses, left_out=safe_text(step.left_out))
 
 

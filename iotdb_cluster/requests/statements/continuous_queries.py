@@ -280,8 +280,8 @@ async def show_continuous_queries(node: NodeParts, session: Session, deadline: D
 async def show_losses(node: NodeParts, session: Session, deadline: Deadline) -> Answer:
     state, zone = await _permitted_state(node, session, deadline), zone_of(session.time_zone)
     rows: list[tuple[Cell, ...]] = [
-        (loss.query, *(time_text(time, zone, state.precision) for time in (loss.first, loss.last)), reason_of(loss))
-        for loss in sorted(state.continuous_queries.losses, key=lambda loss: (loss.query, loss.first))
+        (loss.owner, *(time_text(time, zone, state.precision) for time in (loss.first, loss.last)), reason_of(loss))
+        for loss in sorted(state.continuous_queries.losses, key=lambda loss: (loss.owner, loss.first))
     ]
     return table_answer([(name, DataType.TEXT) for name in _LOSS_COLUMNS], rows)
 

@@ -8,9 +8,9 @@ from iotdb_cluster.client import logins
 from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.pipe import pace
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pace import Pace, Timer
 from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.pipe.side import Side
 from iotdb_cluster.rpc.caller import ThriftClient
 from tests.pipe.rig import SOURCE, Site, site
 
@@ -55,8 +55,8 @@ def test_only_large_requests_go_to_the_leaders_and_only_if_these_can_be_reached(
         monkeypatch.setattr(pace, "FAST_POINTS", 1_000)
         monkeypatch.setattr(logins, "ThriftClient", Client)
         with (
-            Side("edge", edge.addresses, "root", "root", SOURCE, Pace(Timer())) as near,
-            Side("centre", [given], user, "a-password", target, Pace(Timer(), max_kbit)) as far,
+            PipeClient("edge", edge.addresses, "root", "root", SOURCE, Pace(Timer())) as near,
+            PipeClient("centre", [given], user, "a-password", target, Pace(Timer(), max_kbit)) as far,
         ):
             PipeSender(near, far, PipeOptions(user, SOURCE, "", target, 1_000, False), once=True).run()
         assert edge.content() == centre.content()

@@ -11,9 +11,9 @@ from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.failover import Failover
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.metagroup.pipe import PipeOptions
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pace import Pace, Timer
 from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.pipe.side import Side
 from iotdb_cluster.pipe.verification import Verification
 from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.cluster.clients import CLIENT_PORT
@@ -160,7 +160,7 @@ class TwoSites:
 
     def _sides(self, users, max_kbit):
         return [
-            Side(
+            PipeClient(
                 f"at the {name}",
                 [(f"{name}{number}", CLIENT_PORT) for number in range(site.knobs.nodes)],
                 *user,

@@ -24,15 +24,15 @@ from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     SCOPES_MAX,
     Database,
+    DigestRequest,
+    DigestResponse,
     ExpiredTimes,
     PipeRefused,
     PipeSchema,
+    RangeDigest,
     Removal,
     Scope,
     Sender,
-    Tallies,
-    Tally,
-    TallyRequest,
 )
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.wire.codec import ApplicationError
@@ -49,11 +49,11 @@ _DEVICES_OF_CALL = 20_000
 Route = Failover[Login]
 """The connection to a leader, or to one of the given nodes if it cannot be reached."""
 
-TallyTable = dict[tuple[str, str], Tally]
+DigestTable = dict[tuple[str, str], RangeDigest]
 """By device and measurement."""
 
 
-class Side(Session):
+class PipeClient(Session):
     """A session for one database. Paths are relative to it. Errors begin with `label`, such as "at the edge".
 
     `view` or `step` must come first. No call is repeated after an unknown outcome: the sender starts anew instead.
@@ -72,7 +72,7 @@ class Side(Session):
         self.database = Database(path, b"")
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
-        """Both are those of the last `Tallies`."""
+        """Both are those of the last `DigestResponse`."""
         self.ca_flag = _CA_FLAG
         """Takes the place of the flag that a node recommends if it requires TLS."""
         self.only_reads = False
@@ -107,21 +107,21 @@ class Side(Session):
         body = self._ask("pipeSchema", codec.encode_database(self.database), codec.schema_digest(expected))
         return codec.read_schema(PayloadReader(body, "schema")) if body else expected
 
-    def count(self, scope: Scope, max_points: int) -> tuple[tuple[Tally, ...], bool]:
-        """The tallies of whole devices, and whether they are complete. They are not if there are too many points."""
-        found = self._count(TallyRequest(self.database, (scope,), max_points=max_points))
+    def count(self, scope: Scope, max_points: int) -> tuple[tuple[RangeDigest, ...], bool]:
+        """The digests of whole devices, and whether they are complete. They are not if there are too many points."""
+        found = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
         return found.by_scope[0], found.is_complete
 
-    def tallies(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[TallyTable]:
-        """The tallies of each scope, in as few calls as possible."""
-        totals = [TallyTable() for _ in scopes]
+    def digests(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[DigestTable]:
+        """The digests of each scope, in as few calls as possible."""
+        totals = [DigestTable() for _ in scopes]
         waiting = list(enumerate(scopes))
         while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
             asked = _first_scopes([scope for _, scope in waiting])
-            found = self._count(TallyRequest(self.database, asked, by_series))
+            found = self._count(DigestRequest(self.database, asked, by_series))
             if found.is_complete:
-                for (place, _), tallies in zip(waiting, found.by_scope, strict=False):
-                    add_tallies(totals[place], tallies)
+                for (place, _), digests in zip(waiting, found.by_scope, strict=False):
+                    add_digests(totals[place], digests)
                 del waiting[: len(found.by_scope)]
                 continue
             place, (low, high, devices) = waiting[0]
@@ -150,8 +150,8 @@ class Side(Session):
 
     # -- writing -------------------------------------------------------------------------------------------------------
 
-    def write_schema(self, holder: bytes, schema: PipeSchema) -> None:
-        self._ask("pipeSeries", self._sender(holder), codec.encode_schema(schema))
+    def write_schema(self, fencing_token: bytes, schema: PipeSchema) -> None:
+        self._ask("pipeSeries", self._sender(fencing_token), codec.encode_schema(schema))
 
     def by_leader(self, rows: DeviceRows) -> Iterator[tuple[Route, DeviceRows]]:
         """Divide rows among the leaders of their devices, so that no node has to forward them."""
@@ -159,24 +159,24 @@ class Side(Session):
         for route in dict.fromkeys(routes):
             yield route, rows.where(np.array([each is route for each in routes]).repeat(rows.counts))
 
-    def write_rows(self, holder: bytes, packed: bytes, route: Route | None = None) -> int:
+    def write_rows(self, fencing_token: bytes, packed: bytes, route: Route | None = None) -> int:
         """Returns how many points were refused as expired."""
-        body = self._ask("pipeRows", self._sender(holder), packed, route=route)
+        body = self._ask("pipeRows", self._sender(fencing_token), packed, route=route)
         return read_all(PayloadReader.i64, "expired points", body)
 
-    def remove(self, holder: bytes, removals: Sequence[Removal]) -> None:
-        self._ask("pipeRemovals", self._sender(holder), codec.encode_removals(removals))
+    def remove(self, fencing_token: bytes, removals: Sequence[Removal]) -> None:
+        self._ask("pipeRemovals", self._sender(fencing_token), codec.encode_removals(removals))
 
     # -- inside --------------------------------------------------------------------------------------------------------
 
-    def _count(self, request: TallyRequest) -> Tallies:
-        found = read_all(codec.read_tallies, "tallies", self._ask("pipeTallies", codec.encode_tally_request(request)))
+    def _count(self, request: DigestRequest) -> DigestResponse:
+        found = read_all(codec.read_digests, "digests", self._ask("pipeTallies", codec.encode_digest_request(request)))
         self.deleted = found.deleted
         self.refused = found.refused
         return found
 
-    def _sender(self, holder: bytes) -> bytes:
-        return codec.encode_sender(Sender(self.database, holder))
+    def _sender(self, fencing_token: bytes) -> bytes:
+        return codec.encode_sender(Sender(self.database, fencing_token))
 
     def _seen(self, body: bytes) -> PipeView:
         view = read_all(PipeView.read, "view of a pipe", body)
@@ -231,7 +231,7 @@ class Side(Session):
             raise
 
 
-def check_precisions(edge: Side, centre: Side) -> None:
+def check_precisions(edge: PipeClient, centre: PipeClient) -> None:
     if edge.precision is not centre.precision:
         raise PipeRefused(
             f"the edge counts time in {edge.precision.value}, and the centre in {centre.precision.value}. A pipe needs "
@@ -245,11 +245,11 @@ def _first_scopes(scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     return tuple(scopes[: max(1, sum(count <= _DEVICES_OF_CALL for count in named))])
 
 
-def add_tallies(total: TallyTable, more: Sequence[Tally]) -> None:
-    for tally in more:
-        total[tally.key] = total[tally.key].with_more(tally) if tally.key in total else tally
+def add_digests(total: DigestTable, more: Sequence[RangeDigest]) -> None:
+    for digest in more:
+        total[digest.key] = total[digest.key].with_more(digest) if digest.key in total else digest
 
 
-def times_of(tallies: Sequence[Tally]) -> tuple[int, int]:
-    """The first and the last time of at least one tally."""
-    return min(tally.first for tally in tallies), max(tally.last for tally in tallies)
+def times_of(digests: Sequence[RangeDigest]) -> tuple[int, int]:
+    """The first and the last time of at least one digest."""
+    return min(digest.first for digest in digests), max(digest.last for digest in digests)
