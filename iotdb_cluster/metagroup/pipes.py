@@ -117,8 +117,8 @@ class Pipes:
                 f"the pipe {new.name} would close a loop: {new.source.path} at the edge is {target.path} at the "
                 "centre, or gets its points. At the edge, drop the pipe that writes to it"
             )
-        found = (b"", NO_RECORD) if old is None else (old.source.id, old.checkpoint)
-        if found != (step.expected_source, step.expected_checkpoint):
+        stored = (b"", NO_RECORD) if old is None else (old.source.id, old.checkpoint)
+        if stored != (step.expected_source, step.expected_checkpoint):
             raise ChangeRunning(f"the centre's record of the pipe to {target.path} has changed")
         others = [pipe for pipe in self.incoming if pipe is not old]
         if any(pipe.name == new.name for pipe in others):

@@ -71,12 +71,12 @@ def _read_scopes(reader: PayloadReader) -> tuple[Scope, ...]:
     )
 
 
-def encode_digests(found: DigestResponse) -> bytes:
-    head = bytes((found.is_complete,)) + _encode_expired(found.deleted) + _encode_expired(found.refused)
-    head += each([len(own) for own in found.by_scope], i32)
-    if not any(found.by_scope):
+def encode_digests(response: DigestResponse) -> bytes:
+    head = bytes((response.is_complete,)) + _encode_expired(response.deleted) + _encode_expired(response.refused)
+    head += each([len(digests) for digests in response.by_scope], i32)
+    if not any(response.by_scope):
         return head
-    devices, names, points, checksums, firsts, lasts = zip(*chain(*found.by_scope), strict=True)
+    devices, names, points, checksums, firsts, lasts = zip(*chain(*response.by_scope), strict=True)
     numbers = pack(np.array(numbers, np.int64) for numbers in (points, firsts, lasts))
     keys = compressed(encode_names(devices) + encode_names(names))
     return head + keys + np.array(checksums, _CHECKSUM).tobytes() + blob(numbers)

@@ -65,10 +65,10 @@ def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[Span], near: int) 
 
 
 def _together(spans: Iterable[Span], near: int) -> list[Span]:
-    found: list[Span] = []
+    merged: list[Span] = []
     for span in sorted(span for span in spans if not span.deleted):
-        if found and span.first - found[-1].last <= near:
-            found[-1] = found[-1]._replace(last=max(found[-1].last, span.last))
+        if merged and span.first - merged[-1].last <= near:
+            merged[-1] = merged[-1]._replace(last=max(merged[-1].last, span.last))
         else:
-            found.append(span)
-    return found
+            merged.append(span)
+    return merged

@@ -109,8 +109,8 @@ class PipeClient(Session):
 
     def count(self, scope: Scope, max_points: int) -> tuple[tuple[RangeDigest, ...], bool]:
         """The digests of whole devices, and whether they are complete. They are not if there are too many points."""
-        found = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
-        return found.by_scope[0], found.is_complete
+        response = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
+        return response.by_scope[0], response.is_complete
 
     def digests(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[DigestTable]:
         """The digests of each scope, in as few calls as possible."""
@@ -118,14 +118,14 @@ class PipeClient(Session):
         waiting = list(enumerate(scopes))
         while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
             asked = _first_scopes([scope for _, scope in waiting])
-            found = self._count(DigestRequest(self.database, asked, by_series))
-            if found.is_complete:
-                for (place, _), digests in zip(waiting, found.by_scope, strict=False):
+            response = self._count(DigestRequest(self.database, asked, by_series))
+            if response.is_complete:
+                for (place, _), digests in zip(waiting, response.by_scope, strict=False):
                     add_digests(totals[place], digests)
-                del waiting[: len(found.by_scope)]
+                del waiting[: len(response.by_scope)]
                 continue
             place, (low, high, devices) = waiting[0]
-            begin, end = times_of(found.by_scope[0])
+            begin, end = times_of(response.by_scope[0])
             middle = min((begin + end) // 2, high - 1)
             parts = (low, begin - 1), (begin, middle), (middle + 1, high)
             waiting[:1] = [(place, Scope(first, last, devices)) for first, last in parts]
@@ -144,8 +144,8 @@ class PipeClient(Session):
         with self._labelled():
             for block in self.scan([self.database.path + device for device in devices], names, first, last):
                 self.pace.after_call(_CALL_BYTES + _CELL_BYTES * len(block) * (1 + len(block.columns)), begun_s)
-                own = tuple([device[begin:] for device in block.devices])
-                yield DeviceRows(own, np.cumsum(block.counts, dtype=ENDS), block.times, block.columns)
+                relative_paths = tuple([device[begin:] for device in block.devices])
+                yield DeviceRows(relative_paths, np.cumsum(block.counts, dtype=ENDS), block.times, block.columns)
                 begun_s = self.pace.timer.now_s()
 
     # -- writing -------------------------------------------------------------------------------------------------------
@@ -157,7 +157,7 @@ class PipeClient(Session):
         """Divide rows among the leaders of their devices, so that no node has to forward them."""
         (routes,) = self._logins.failovers_for([[self.database.path + device for device in rows.devices]])
         for route in dict.fromkeys(routes):
-            yield route, rows.where(np.array([each is route for each in routes]).repeat(rows.counts))
+            yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))
 
     def write_rows(self, fencing_token: bytes, packed: bytes, route: Route | None = None) -> int:
         """Returns how many points were refused as expired."""
@@ -170,10 +170,12 @@ class PipeClient(Session):
     # -- inside --------------------------------------------------------------------------------------------------------
 
     def _count(self, request: DigestRequest) -> DigestResponse:
-        found = read_all(codec.read_digests, "digests", self._ask("pipeTallies", codec.encode_digest_request(request)))
-        self.deleted = found.deleted
-        self.refused = found.refused
-        return found
+        response = read_all(
+            codec.read_digests, "digests", self._ask("pipeTallies", codec.encode_digest_request(request))
+        )
+        self.deleted = response.deleted
+        self.refused = response.refused
+        return response
 
     def _sender(self, fencing_token: bytes) -> bytes:
         return codec.encode_sender(Sender(self.database, fencing_token))
@@ -199,7 +201,7 @@ class PipeClient(Session):
             begun_s = self.pace.timer.now_s()
             answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
             body = bytes(answer.body or b"")
-            sent_bytes = sum(len(each) for each in arguments if isinstance(each, bytes))
+            sent_bytes = sum(len(argument) for argument in arguments if isinstance(argument, bytes))
             self.pace.after_call(_CALL_BYTES + sent_bytes + len(body), begun_s)
             if answer.isFinal:
                 raise PipeRefused(answer.status.statusType.message)

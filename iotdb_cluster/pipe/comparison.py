@@ -112,10 +112,10 @@ class Comparison:
         missing, surplus, mixed = _sorted_out(piece.digests, at_centre, piece.digests.keys() | at_centre.keys())
         self.may_have_surplus |= bool(surplus or mixed)
         is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
-        found = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
-        found += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed if is_small]
-        if found:
-            yield found
+        differences = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
+        differences += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed if is_small]
+        if differences:
+            yield differences
         suspect_devices = [mine.device for mine, _ in mixed if not is_small]
         suspect_devices += [digest.device for digest in surplus if self._with_surplus]
         selection = piece.selection._replace(devices=tuple(sorted(suspect_devices)))
@@ -127,32 +127,32 @@ class Comparison:
         """As `_by_devices`."""
         keys = [key for key in at_edge.keys() | at_centre.keys() if suspect.selection.includes(*key)]
         missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
-        found = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
-        found += [Difference.of(DifferenceKind.SURPLUS, digest) for digest in surplus]
+        differences = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
+        differences += [Difference.of(DifferenceKind.SURPLUS, digest) for digest in surplus]
         halves: list[_SuspectRange] = []
         if mixed:
             begin, end = times_of([digest for pair in mixed for digest in pair])
             unequal = {mine.key for mine, _ in mixed}
             points = sum(mine.points for mine, _ in mixed)
             if self._unequal_points and (begin == end or points <= self._unequal_points):
-                found += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed]
+                differences += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed]
             elif begin == end or points + sum(theirs.points for _, theirs in mixed) <= READ_MAX_POINTS:
-                found += self._by_points(unequal, begin, end)
+                differences += self._by_points(unequal, begin, end)
             else:
                 selection = Selection(tuple(sorted({device for device, _ in unequal})), lambda *key: key in unequal)
                 middle = (begin + end) // 2
                 halves = [_SuspectRange(begin, middle, selection), _SuspectRange(middle + 1, end, selection)]
-        yield self._wanted(found)
+        yield self._wanted(differences)
         return halves
 
-    def _wanted(self, found: Iterable[Difference]) -> list[Difference]:
+    def _wanted(self, differences: Iterable[Difference]) -> list[Difference]:
         """A surplus counts only after the edge's expiry, as the edge has told it after reading its points."""
         wanted = []
-        for each in found:
-            if each.kind is not DifferenceKind.SURPLUS:
-                wanted.append(each)
-            elif self._with_surplus and each.last > (expired := self._edge.deleted.of(each.device)):
-                wanted.append(each._replace(first=max(each.first, expired + 1)))
+        for difference in differences:
+            if difference.kind is not DifferenceKind.SURPLUS:
+                wanted.append(difference)
+            elif self._with_surplus and difference.last > (expired := self._edge.deleted.of(difference.device)):
+                wanted.append(difference._replace(first=max(difference.first, expired + 1)))
         return wanted
 
     def _by_points(self, keys: set[SeriesKey], first: int, last: int) -> list[Difference]:
@@ -160,9 +160,7 @@ class Comparison:
         at_edge = _points_of(self._edge, keys, first, last)
         self._edge.confirm()
         none = _Points(np.empty(0, TIME), np.empty(0, np.uint64))
-        return [
-            each for key in sorted(keys) for each in _runs_of(key, at_edge.get(key, none), at_centre.get(key, none))
-        ]
+        return [run for key in sorted(keys) for run in _runs_of(key, at_edge.get(key, none), at_centre.get(key, none))]
 
 
 def _sorted_out(
@@ -195,20 +193,20 @@ def _points_of(side: PipeClient, keys: set[SeriesKey], first: int, last: int) ->
             low, high = rows.bounds(place)
             for (name, data_type), column in rows.columns.items():
                 if (device, name) in keys:
-                    own = np.arange(low, high) if column.valid is None else low + np.flatnonzero(column.valid[low:high])
-                    points = _Points(rows.times[own], bits_of_values(column.values[own], data_type))
+                    at = np.arange(low, high) if column.valid is None else low + np.flatnonzero(column.valid[low:high])
+                    points = _Points(rows.times[at], bits_of_values(column.values[at], data_type))
                     parts.setdefault((device, name), []).append(points)
-    return {key: _Points(*map(np.concatenate, zip(*own, strict=True))) for key, own in parts.items()}
+    return {key: _Points(*map(np.concatenate, zip(*chunks, strict=True))) for key, chunks in parts.items()}
 
 
 def _runs_of(key: SeriesKey, mine: _Points, theirs: _Points) -> Iterator[Difference]:
     """The runs of neighbouring times at which a series differs in the same way."""
     times = np.union1d(mine.times, theirs.times)
-    shared, own, other = np.intersect1d(mine.times, theirs.times, assume_unique=True, return_indices=True)
+    shared, in_mine, in_theirs = np.intersect1d(mine.times, theirs.times, assume_unique=True, return_indices=True)
     masks = {
         DifferenceKind.MISSING: ~np.isin(times, theirs.times),
         DifferenceKind.SURPLUS: ~np.isin(times, mine.times),
-        DifferenceKind.UNEQUAL: np.isin(times, shared[mine.bits[own] != theirs.bits[other]]),
+        DifferenceKind.UNEQUAL: np.isin(times, shared[mine.bits[in_mine] != theirs.bits[in_theirs]]),
     }
     for kind, mask in masks.items():
         for low, high in _true_ranges(mask):

@@ -76,13 +76,13 @@ class Copier:
         outcome = Outcome.of(pieces)
         protected = [piece for piece in pieces if within(link.protected_ranges, piece.span)]
         if protected and link.is_adopted:
-            own = self._add_missing(pieces, link, outcome)
+            centre_only = self._add_missing(pieces, link, outcome)
         else:
             comparison = self._comparison(with_surplus=bool(protected), is_exact=False)
             self._send_all(comparison, pieces)
-            own = self._times_of_surplus(protected) if comparison.may_have_surplus else ()
-        own = joined([*own, *self._times_of_foreign_series(protected)])
-        outcome.without_surplus = subtracted([piece.span for piece in protected], own)
+            centre_only = self._times_of_surplus(protected) if comparison.may_have_surplus else ()
+        centre_only = joined([*centre_only, *self._times_of_foreign_series(protected)])
+        outcome.without_surplus = subtracted([piece.span for piece in protected], centre_only)
         return outcome
 
     def carry_deletes(self, spans: Sequence[Span], link: Link) -> Outcome:
@@ -94,7 +94,7 @@ class Copier:
         outcome = Outcome.of(pieces)
         with self._outbox() as outbox:
             for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
-                self._remove([each for each in batch if each.kind is DifferenceKind.SURPLUS], link, outcome, outbox)
+                self._remove([diff for diff in batch if diff.kind is DifferenceKind.SURPLUS], link, outcome, outbox)
         return outcome
 
     # -- comparing -----------------------------------------------------------------------------------------------------
@@ -138,7 +138,7 @@ class Copier:
     def _times_of_surplus(self, pieces: Sequence[Piece]) -> tuple[Span, ...]:
         times: tuple[Span, ...] = ()
         for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
-            times = joined([*times, *(each.span for each in batch if each.kind is DifferenceKind.SURPLUS)])
+            times = joined([*times, *(diff.span for diff in batch if diff.kind is DifferenceKind.SURPLUS)])
             self._after_request()
         return times
 
@@ -161,41 +161,41 @@ class Copier:
     def _send_all(self, comparison: Comparison, pieces: Sequence[Piece]) -> None:
         with self._outbox() as outbox:
             for batch in comparison.differences(pieces):
-                self._send([each for each in batch if each.kind is not DifferenceKind.SURPLUS], outbox)
+                self._send([diff for diff in batch if diff.kind is not DifferenceKind.SURPLUS], outbox)
 
     def _add_missing(self, pieces: Sequence[Piece], link: Link, outcome: Outcome) -> tuple[Span, ...]:
         """An adopted edge may be an old copy. So the centre keeps its own points and values; returns their times."""
-        own: tuple[Span, ...] = ()
+        centre_only: tuple[Span, ...] = ()
         with self._outbox() as outbox:
             for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
                 sent: list[Difference] = []
                 left: list[Difference] = []
-                for each in batch:
-                    stays = each.kind is DifferenceKind.SURPLUS or (
-                        each.kind is DifferenceKind.UNEQUAL and within(link.protected_ranges, each.span)
+                for diff in batch:
+                    stays = diff.kind is DifferenceKind.SURPLUS or (
+                        diff.kind is DifferenceKind.UNEQUAL and within(link.protected_ranges, diff.span)
                     )
                     if stays:
-                        left.append(each)
+                        left.append(diff)
                     else:
-                        sent.append(each)
+                        sent.append(diff)
                 self._send(sent, outbox)
-                own = joined([*own, *(each.span for each in left)])
-                unequal = [(each, each.span) for each in left if each.kind is DifferenceKind.UNEQUAL]
+                centre_only = joined([*centre_only, *(diff.span for diff in left)])
+                unequal = [(diff, diff.span) for diff in left if diff.kind is DifferenceKind.UNEQUAL]
                 self._add_losses(outcome, LossCause.VALUES_KEPT, unequal)
-        return own
+        return centre_only
 
     def _remove(self, surplus: Sequence[Difference], link: Link, outcome: Outcome, outbox: Outbox) -> None:
         self._after_request()
-        for each in surplus:
-            free = subtracted([each.span], link.protected_ranges)
-            outbox.add_removals(Removal(each.device, each.name, part.first, part.last) for part in free)
-            self.counts.deleted_points += each.points if free == [each.span] else 0
-        protected = [(each, part) for each in surplus for part in within(link.protected_ranges, each.span)]
+        for diff in surplus:
+            free = subtracted([diff.span], link.protected_ranges)
+            outbox.add_removals(Removal(diff.device, diff.name, part.first, part.last) for part in free)
+            self.counts.deleted_points += diff.points if free == [diff.span] else 0
+        protected = [(diff, part) for diff in surplus for part in within(link.protected_ranges, diff.span)]
         self._add_losses(outcome, LossCause.DELETE_NOT_CARRIED, protected)
 
     def _add_losses(self, outcome: Outcome, cause: LossCause, lost: Iterable[tuple[Difference, Span]]) -> None:
         database = self._edge.database.path
-        new = [Loss("", cause, series_text(database, each.device, each.name), *times[:2]) for each, times in lost]
+        new = [Loss("", cause, series_text(database, diff.device, diff.name), *times[:2]) for diff, times in lost]
         outcome.losses = joined_losses(sorted([*outcome.losses, *new]))
 
     def _send(self, batch: Sequence[Difference], outbox: Outbox) -> None:
@@ -203,8 +203,8 @@ class Copier:
         if not batch:
             return
         self._may_grow = False
-        first, last = min(each.first for each in batch), max(each.last for each in batch)
-        for scanned in self._edge.rows(sorted({each.device for each in batch}), first, last):
+        first, last = min(diff.first for diff in batch), max(diff.last for diff in batch)
+        for scanned in self._edge.rows(sorted({diff.device for diff in batch}), first, last):
             outbox.add_rows(_with_cells(scanned, self._wanted_cells(scanned, batch)))
 
     def _wanted_cells(self, rows: DeviceRows, batch: Sequence[Difference]) -> dict[ColumnKey, Mask]:
@@ -214,17 +214,17 @@ class Copier:
         """
         numbers: dict[frozenset[ColumnKey], int] = {}
         carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
-        kind_of = np.array([numbers.setdefault(own, len(numbers)) for own in carried]).repeat(rows.counts)
+        kind_of = np.array([numbers.setdefault(keys, len(numbers)) for keys in carried]).repeat(rows.counts)
         cells = {key: np.array([key in kind for kind in numbers])[kind_of] for key in rows.columns}
         if batch[0].name == WHOLE_DEVICE:
             return cells
         places = {device: place for place, device in enumerate(rows.devices)}
         named = {name: np.zeros(len(rows), np.bool_) for name, _ in rows.columns}
-        for each in batch:
-            if each.device in places and each.name in named:
-                low, high = rows.bounds(places[each.device])
+        for diff in batch:
+            if diff.device in places and diff.name in named:
+                low, high = rows.bounds(places[diff.device])
                 times = rows.times[low:high]
-                named[each.name][low:high] |= (each.first <= times) & (times <= each.last)
+                named[diff.name][low:high] |= (diff.first <= times) & (times <= diff.last)
         return {key: mask & named[key[0]] for key, mask in cells.items()}
 
 

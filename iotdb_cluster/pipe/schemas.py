@@ -42,23 +42,23 @@ class DeviceDifference:
 def device_differences(edge: PipeSchema, centre: PipeSchema) -> dict[str, DeviceDifference]:
     """For each device of the edge. It is computed once for similar devices."""
     known: dict[tuple[int, int], DeviceDifference] = {}
-    found: dict[str, DeviceDifference] = {}
-    for device, own in edge.devices.items():
-        other = centre.devices.get(device, ())
-        if (id(own), id(other)) not in known:
-            known[id(own), id(other)] = _difference(own, other)
-        found[device] = known[id(own), id(other)]
-    return found
+    differences: dict[str, DeviceDifference] = {}
+    for device, at_edge in edge.devices.items():
+        at_centre = centre.devices.get(device, ())
+        if (id(at_edge), id(at_centre)) not in known:
+            known[id(at_edge), id(at_centre)] = _difference(at_edge, at_centre)
+        differences[device] = known[id(at_edge), id(at_centre)]
+    return differences
 
 
-def _difference(own: Measurements, other: Measurements) -> DeviceDifference:
-    at_centre = {each.name: each for each in other}
-    pairs = [(each, at_centre[each.name]) for each in own if each.name in at_centre]
+def _difference(edge: Measurements, centre: Measurements) -> DeviceDifference:
+    at_centre = {series.name: series for series in centre}
+    pairs = [(series, at_centre[series.name]) for series in edge if series.name in at_centre]
     fitting = [(mine, theirs) for mine, theirs in pairs if _fits(mine, theirs)]
     wanted = [(theirs, _with_labels_of(mine, theirs)) for mine, theirs in fitting]
     return DeviceDifference(
         carried=frozenset((mine.name, mine.data_type) for mine, _ in fitting),
-        missing=tuple([each for each in own if each.name not in at_centre]),
+        missing=tuple([series for series in edge if series.name not in at_centre]),
         relabelled=tuple([new for old, new in wanted if new != old]),
         unfit=tuple([pair for pair in pairs if not _fits(*pair)]),
     )
@@ -144,45 +144,52 @@ class SchemaCopy:
                 self._centre.write_schema(fencing_token, part)
             centre = self._centre.schema(_merged(centre, wanted))
             wanted = self._wanted(centre)
-        self._declined.update((device, each) for device, own in wanted.devices.items() for each in own)
+        self._declined.update(
+            (device, series) for device, measurements in wanted.devices.items() for series in measurements
+        )
         self._at_centre = centre
         differences = device_differences(self._at_edge, centre)
         self.carried = {device: difference.carried for device, difference in differences.items()}
         self.left_out = sorted(self._left_out(differences))
-        foreign = (device for device, own in centre.devices.items() if len(own) > len(self.carried.get(device, ())))
+        foreign = (
+            device
+            for device, measurements in centre.devices.items()
+            if len(measurements) > len(self.carried.get(device, ()))
+        )
         self.foreign_devices = tuple(sorted(foreign))
 
     def _wanted(self, centre: PipeSchema) -> PipeSchema:
         devices: dict[str, Measurements] = {}
         for device, difference in device_differences(self._at_edge, centre).items():
-            own = difference.missing + difference.relabelled if difference.relabelled else difference.missing
-            if own and self._declined:
-                own = tuple([each for each in own if (device, each) not in self._declined])
-            if own:
-                devices[device] = own
+            measurements = difference.missing + difference.relabelled if difference.relabelled else difference.missing
+            if measurements and self._declined:
+                measurements = tuple([series for series in measurements if (device, series) not in self._declined])
+            if measurements:
+                devices[device] = measurements
         taken = {(path, len(keys)) for path, keys in centre.tag_keys}
-        return PipeSchema(
-            devices, tuple(each for each in self._at_edge.tag_keys if (each[0], len(each[1])) not in taken)
-        )
+        tag_keys = tuple((path, keys) for path, keys in self._at_edge.tag_keys if (path, len(keys)) not in taken)
+        return PipeSchema(devices, tag_keys)
 
     def _left_out(self, differences: Mapping[str, DeviceDifference]) -> Iterator[str]:
         database = self._edge.database.path
         for device, difference in differences.items():
             yield from (unfit_text(database, device, *pair) for pair in difference.unfit)
-            for each in difference.missing:
-                yield f"{series_text(database, device, each.name)} has other series above or below it at the centre"
+            for series in difference.missing:
+                yield f"{series_text(database, device, series.name)} has other series above or below it at the centre"
 
 
 def _calls_of(wanted: PipeSchema) -> Iterator[PipeSchema]:
     devices: dict[str, Measurements] = {}
     sizes: dict[int, int] = {}
-    for device, own in wanted.devices.items():
-        if len(devices) >= _DEVICES_OF_CALL or (id(own) not in sizes and sum(sizes.values()) >= _MEASUREMENTS_OF_CALL):
+    for device, measurements in wanted.devices.items():
+        if len(devices) >= _DEVICES_OF_CALL or (
+            id(measurements) not in sizes and sum(sizes.values()) >= _MEASUREMENTS_OF_CALL
+        ):
             yield PipeSchema(devices)
             devices = {}
             sizes = {}
-        devices[device] = own
-        sizes[id(own)] = len(own)
+        devices[device] = measurements
+        sizes[id(measurements)] = len(measurements)
     yield PipeSchema(devices, wanted.tag_keys)
 
 
@@ -191,7 +198,7 @@ def _merged(centre: PipeSchema, wanted: PipeSchema) -> PipeSchema:
     devices = dict(centre.devices)
     for device, new in wanted.devices.items():
         if device in devices:
-            by_name = {each.name: each for each in (*devices[device], *new)}
+            by_name = {series.name: series for series in (*devices[device], *new)}
             devices[device] = tuple(sorted(by_name.values(), key=attrgetter("name")))
         else:
             devices[device] = new

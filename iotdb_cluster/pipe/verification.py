@@ -78,19 +78,25 @@ class Verification:
         centre = self._centre.schema(edge)
         differences = device_differences(edge, centre)
         database = self._edge.database.path
-        self._names = {device: frozenset(name for name, _ in each.carried) for device, each in differences.items()}
-        found = []
-        for device, each in differences.items():
-            found += [f"{series_text(database, device, one.name)} is missing at the centre" for one in each.missing]
-            found += [unfit_text(database, device, *pair) for pair in each.unfit]
-            for one in each.relabelled:
-                found.append(f"{series_text(database, device, one.name)} has other tags, attributes or another alias")
+        self._names = {device: frozenset(name for name, _ in diff.carried) for device, diff in differences.items()}
+        sentences = []
+        for device, diff in differences.items():
+            sentences += [
+                f"{series_text(database, device, series.name)} is missing at the centre" for series in diff.missing
+            ]
+            sentences += [unfit_text(database, device, *pair) for pair in diff.unfit]
+            for series in diff.relabelled:
+                sentences.append(
+                    f"{series_text(database, device, series.name)} has other tags, attributes or another alias"
+                )
         for path, keys in set(edge.tag_keys) - set(centre.tag_keys):
-            found.append(f"{current_path_text(database + path)} lacks the tag keys {', '.join(keys)} at the centre")
+            sentences.append(f"{current_path_text(database + path)} lacks the tag keys {', '.join(keys)} at the centre")
         if self._with_surplus:
-            for device, each in device_differences(centre, edge).items():
-                found += [f"{series_text(database, device, one.name)} is only at the centre" for one in each.missing]
-        return sorted(found)
+            for device, diff in device_differences(centre, edge).items():
+                sentences += [
+                    f"{series_text(database, device, series.name)} is only at the centre" for series in diff.missing
+                ]
+        return sorted(sentences)
 
     def _compare(
         self, spans: Sequence[Span], devices: tuple[str, ...] | None
@@ -98,12 +104,12 @@ class Verification:
         findings: dict[tuple[str, DifferenceKind], _Finding] = {}
         for batch in self._differences(spans, devices):
             by_key: dict[tuple[str, DifferenceKind], list[Difference]] = {}
-            for each in batch:
-                by_key.setdefault((each.device, each.kind), []).append(each)
-            for key, own in by_key.items():
+            for diff in batch:
+                by_key.setdefault((diff.device, diff.kind), []).append(diff)
+            for key, differences in by_key.items():
                 finding = findings.setdefault(key, _Finding())
-                finding.points += sum(each.points for each in own)
-                finding.spans = joined([*finding.spans, *(each.span for each in own)])
+                finding.points += sum(diff.points for diff in differences)
+                finding.spans = joined([*finding.spans, *(diff.span for diff in differences)])
         # Points have expired at the centre meanwhile, or were too old for it.
         self._centre.confirm()
         for (device, _), finding in findings.items():

@@ -47,8 +47,8 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
     check_pipe_name(pipe.name)
     if len(pipe.origins) > ORIGINS_MAX:
         raise PipeRefused(f"the points of {pipe.name} would pass more than {ORIGINS_MAX} pipes: shorten the chain")
-    for each in (pipe.fencing_token, pipe.source.id, *pipe.origins):
-        check_id(each)
+    for identifier in (pipe.fencing_token, pipe.source.id, *pipe.origins):
+        check_id(identifier)
     state = await call.state_with(pipe.target)
     call.permissions.require(INSERT_TIMESERIES, [pipe.target.path])
     pipe = pipe._replace(
@@ -117,7 +117,7 @@ async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
 async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
     state = await _fenced_state(call, sender)
     target = sender.target.path
-    series = [paths.series_path(target + each.device, each.name) for each in removals]
+    series = [paths.series_path(target + removal.device, removal.name) for removal in removals]
     for path, removal in zip(series, removals, strict=True):
         _check_inside(target, removal.device)
         paths.check_measurement(removal.name)
@@ -125,8 +125,8 @@ async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Remov
     with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(dict.fromkeys(series))):
         call.permissions.check(DeleteData((target,)))
         plans = [
-            (target + each.device, encode_plan(DeletePlan(each.last, path, each.first)))
-            for path, each in zip(series, removals, strict=True)
+            (target + removal.device, encode_plan(DeletePlan(removal.last, path, removal.first)))
+            for path, removal in zip(series, removals, strict=True)
         ]
         if state.is_watched(target):
             starts = encode_plan(start_recording_plan(target))
@@ -172,25 +172,28 @@ def _schema_changes(target: str, present: PipeSchema, wanted: PipeSchema) -> _Sc
     missing: dict[tuple[Measurement, ...], list[str]] = {}
     altered: list[ChangePropertiesPlan] = []
     for device, measurements in sorted(wanted.devices.items()):
-        own = {each.name: each for each in present.devices.get(device, ())}
-        if new := tuple([each for each in measurements if each.name not in own]):
+        existing = {series.name: series for series in present.devices.get(device, ())}
+        if new := tuple([series for series in measurements if series.name not in existing]):
             missing.setdefault(new, []).append(target + device)
-        altered += _altered(target + device, own, [each for each in measurements if each.name in own])
+        altered += _altered(target + device, existing, [series for series in measurements if series.name in existing])
     for measurements in missing:
-        for each in measurements:
-            paths.check_measurement(each.name)
-    return _SchemaChanges([CreateSeriesPlan(target, tuple(own), new) for new, own in missing.items()], altered)
+        for series in measurements:
+            paths.check_measurement(series.name)
+    created = [CreateSeriesPlan(target, tuple(devices), new) for new, devices in missing.items()]
+    return _SchemaChanges(created, altered)
 
 
-def _altered(device: str, own: dict[str, Measurement], wanted: Sequence[Measurement]) -> Iterator[ChangePropertiesPlan]:
+def _altered(
+    device: str, existing: dict[str, Measurement], wanted: Sequence[Measurement]
+) -> Iterator[ChangePropertiesPlan]:
     """An alias that still means another series is left out. The sender's next call sets it, if it is free by then."""
-    aliases = {paths.node_of(value): name for name in own for key, value in own[name].props if key == ALIAS}
+    aliases = {paths.node_of(value): name for name in existing for key, value in existing[name].props if key == ALIAS}
     for new in wanted:
-        old = own[new.name]
+        old = existing[new.name]
         props = new.props
         if (alias := dict(props).get(ALIAS)) is not None:
             node = paths.node_of(alias)
-            if (node in own and node != new.name) or aliases.setdefault(node, new.name) != new.name:
+            if (node in existing and node != new.name) or aliases.setdefault(node, new.name) != new.name:
                 props = tuple(pair for pair in props if pair[0] != ALIAS)
         if old.data_type == new.data_type and old.props != props:
             yield ChangePropertiesPlan(paths.series_path(device, new.name), old.props, props)

@@ -60,8 +60,10 @@ async def schema_of(call: PipeCall, database: Database) -> PipeSchema:
         for row in rows:
             runs[id(row.run)] = row.run
             runs_of.setdefault(row.path[begin:], []).append(id(row.run))
-        joined = cache(lambda own: tuple(sorted((each for run in own for each in runs[run]), key=attrgetter("name"))))
-        return {device: joined(tuple(own)) for device, own in runs_of.items()}
+        joined = cache(
+            lambda ids: tuple(sorted((series for run in ids for series in runs[run]), key=attrgetter("name")))
+        )
+        return {device: joined(tuple(ids)) for device, ids in runs_of.items()}
 
     listing = Listing(database.path + BELOW, matches_below=False, kind=Kind.SERIES, in_runs=True)
     devices = await call.catalog.listings.listed(listing, by_device)
@@ -75,9 +77,9 @@ async def columns_of(call: PipeCall, database: Database) -> Columns:
     known = known_columns.get(database)
     if known is None or known.version != version:
         devices = (await schema_of(call, database)).devices
-        kinds = {id(own): own for own in devices.values()}
-        keys = {key: frozenset((each.name, each.data_type) for each in own) for key, own in kinds.items()}
-        known = _Known(version, {device: keys[id(own)] for device, own in devices.items()})
+        kinds = {id(kind): kind for kind in devices.values()}
+        keys = {key: frozenset((series.name, series.data_type) for series in kind) for key, kind in kinds.items()}
+        known = _Known(version, {device: keys[id(kind)] for device, kind in devices.items()})
         known_columns.put(database, known, len(devices))
     return known.columns
 
@@ -93,11 +95,11 @@ async def digests(call: PipeCall, request: DigestRequest) -> DigestResponse:
     for scope in request.scopes:
         named = None if scope.devices is None else sorted(known.keys() & set(scope.devices))
         devices = every if named is None else [database.path + device for device in named]
-        found, is_whole = await _count(call, request._replace(max_points=points_left), scope, devices)
+        counted, is_whole = await _count(call, request._replace(max_points=points_left), scope, devices)
         if is_whole or not by_scope:
-            by_scope.append(found)
+            by_scope.append(counted)
             is_complete = is_whole
-        points_left -= sum(digest.points for digest in found)
+        points_left -= sum(digest.points for digest in counted)
         if not is_whole or points_left <= 0 or sum(map(len, by_scope)) > _DIGESTS_MAX:
             break
     # Expiry goes on during the scan, and so may a DROP.
@@ -112,14 +114,14 @@ async def _count(
     call: PipeCall, request: DigestRequest, scope: Scope, waiting: Sequence[str]
 ) -> tuple[tuple[RangeDigest, ...], bool]:
     """The digests of a scope with these devices, and whether they are complete."""
-    found: dict[tuple[str, str], RangeDigest] = {}
+    totals: dict[tuple[str, str], RangeDigest] = {}
     points = 0
     resume = None
     begin = len(request.database.path)
     max_points = request.max_points
     while waiting and scope.first <= scope.last:
-        if (points > max_points or len(found) > _DIGESTS_MAX) and scope.first < scope.last:
-            return tuple(found.values()), False
+        if (points > max_points or len(totals) > _DIGESTS_MAX) and scope.first < scope.last:
+            return tuple(totals.values()), False
         offered = waiting[:SCAN_MAX_DEVICES]
         scan = DeviceScan(offered, None, scope.first, scope.last, RowChoice.WITH_VALUES, resume)
         positions, page = await scan_devices(call.catalog.finder, scan, None, min(PAGE_CELLS, 2 * max_points))
@@ -128,13 +130,13 @@ async def _count(
         devices = tuple([read[at][begin:] for at in filled.tolist()])
         rows = DeviceRows(devices, np.cumsum(page.counts[filled], dtype=ENDS), page.times, page.columns)
         for digest in digests_of(rows, by_series=request.by_series):
-            found[digest.key] = found[digest.key].with_more(digest) if digest.key in found else digest
+            totals[digest.key] = totals[digest.key].with_more(digest) if digest.key in totals else digest
             points += digest.points
         done = set(read)
         resume = page.resume
         unfinished = [] if resume is None else read[-1:]
         waiting = [*unfinished, *(device for device in offered if device not in done), *waiting[len(offered) :]]
-    return tuple(found.values()), True
+    return tuple(totals.values()), True
 
 
 def _deleted_in(state: MetaState, database: str, by_ttl: Mapping[str, int]) -> dict[str, int]:
