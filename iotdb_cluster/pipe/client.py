@@ -26,6 +26,7 @@ from iotdb_cluster.types.pipes import (
     Database,
     DigestRequest,
     DigestResponse,
+    DigestTable,
     ExpiredTimes,
     PipeRefused,
     PipeSchema,
@@ -33,6 +34,8 @@ from iotdb_cluster.types.pipes import (
     Removal,
     Scope,
     Sender,
+    add_digests,
+    times_of,
 )
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.wire.codec import ApplicationError
@@ -48,9 +51,6 @@ _DEVICES_OF_CALL = 20_000
 
 Route = Failover[Login]
 """The connection to a leader, or to one of the given nodes if it cannot be reached."""
-
-DigestTable = dict[tuple[str, str], RangeDigest]
-"""By device and measurement."""
 
 
 class PipeClient(Session):
@@ -245,13 +245,3 @@ def _first_scopes(scopes: Sequence[Scope]) -> tuple[Scope, ...]:
     """As many as fit into a request, but at least one."""
     named = accumulate(len(scope.devices or ()) for scope in scopes[:SCOPES_MAX])
     return tuple(scopes[: max(1, sum(count <= _DEVICES_OF_CALL for count in named))])
-
-
-def add_digests(total: DigestTable, more: Sequence[RangeDigest]) -> None:
-    for digest in more:
-        total[digest.key] = total[digest.key].with_more(digest) if digest.key in total else digest
-
-
-def times_of(digests: Sequence[RangeDigest]) -> tuple[int, int]:
-    """The first and the last time of at least one digest."""
-    return min(digest.first for digest in digests), max(digest.last for digest in digests)

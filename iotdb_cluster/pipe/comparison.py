@@ -14,10 +14,10 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.columns.values import TIME, Times
-from iotdb_cluster.pipe.client import DigestTable, PipeClient, times_of
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pieces import Piece, Selection
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.pipes import SCOPES_MAX, RangeDigest, Scope
+from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, RangeDigest, Scope, times_of
 
 READ_MAX_POINTS = 1_000
 """Series that differ are read from the centre once they have at most so many points on both sides together."""

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from iotdb_cluster.pipe.client import DigestTable, PipeClient, add_digests, times_of
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.pipes import RangeDigest, Scope
+from iotdb_cluster.types.pipes import DigestTable, RangeDigest, Scope, add_digests, times_of
 
 _ANY_LENGTH = 1 << 64
 _MOST_CHANGE = 8

@@ -5,7 +5,7 @@ with a dot.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
@@ -66,6 +66,20 @@ class RangeDigest(NamedTuple):
         checksum = (self.checksum + other.checksum) % (1 << 64)
         first, last = min(self.first, other.first), max(self.last, other.last)
         return RangeDigest(self.device, self.name, self.points + other.points, checksum, first, last)
+
+
+DigestTable = dict[tuple[str, str], RangeDigest]
+"""By device and measurement."""
+
+
+def add_digests(total: DigestTable, more: Sequence[RangeDigest]) -> None:
+    for digest in more:
+        total[digest.key] = total[digest.key].with_more(digest) if digest.key in total else digest
+
+
+def times_of(digests: Sequence[RangeDigest]) -> tuple[int, int]:
+    """The first and the last time of at least one digest."""
+    return min(digest.first for digest in digests), max(digest.last for digest in digests)
 
 
 class Scope(NamedTuple):

@@ -9,8 +9,7 @@ import pytest
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.columns.checksums import digests_of
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.pipe.client import add_digests
-from iotdb_cluster.types.pipes import RangeDigest
+from iotdb_cluster.types.pipes import RangeDigest, add_digests
 from iotdb_cluster.types.schema import DataType
 from tests.pipe.samples import ROWS
 

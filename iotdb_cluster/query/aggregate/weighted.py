@@ -7,7 +7,6 @@ devices that need no merge are read without the copy that a scan makes.
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
@@ -29,13 +28,13 @@ from iotdb_cluster.query.functions.weighted import Formula
 from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.query.predicates import time_range
 from iotdb_cluster.query.rows import empty_column
-from iotdb_cluster.query.scan.devices import scan_devices
+from iotdb_cluster.query.scan.devices import DeviceCursor
 from iotdb_cluster.query.scan.routes import RouteFinder
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
 from iotdb_cluster.timeseries.read.ordered_chunks import OrderedChunks
-from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan, RowChoice
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import split_series
@@ -47,8 +46,6 @@ BATCH_CELLS = 65_536
 
 _SCAN_COLUMNS = 15
 """A page with more columns has fewer rows than a row group, which would then be decoded for several pages."""
-_LEAST_DEVICES = 16
-"""Each page costs some work for all devices that are offered to it. So they follow the number that fitted last."""
 
 
 class WeightedCall(NamedTuple):
@@ -214,18 +211,10 @@ class _Batch:
     async def _scan(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> None:
         """Add all points of some devices. `rows` has a row for each device, and a column for each feed."""
         names = frozenset(name for (name, _), _ in feeds)
-        scan = DeviceScan((), names, self._first, self._last, RowChoice.WITH_VALUES)
-        waiting, offered = np.arange(len(devices)), SCAN_MAX_DEVICES
-        while len(waiting) and scan.first <= scan.last:
-            scan = replace(scan, devices=[devices[at] for at in waiting[:offered].tolist()])
-            places, page = await scan_devices(self._finder, scan, None)
-            # A scan covers one region, so it may skip devices. They wait for the next scan.
-            read = np.array(places[: len(page.counts)])
-            self._add(page, feeds, rows[waiting[read]])
-            unfinished = waiting[read[-1:]] if page.resume is not None else read[:0]
-            waiting = np.concatenate((unfinished, np.delete(waiting, read)))
-            scan = replace(scan, resume=page.resume)
-            offered = min(SCAN_MAX_DEVICES, max(_LEAST_DEVICES, 2 * int(read[-1] + 1)))
+        cursor = DeviceCursor(self._finder, DeviceScan(devices, names, self._first, self._last, RowChoice.WITH_VALUES))
+        while cursor.has_more:
+            positions, page = await cursor.next_page()
+            self._add(page, feeds, rows[positions])
 
     def _add(self, page: DevicePage, feeds: Sequence[_Feed], rows: Positions) -> None:
         ends, of_all_rows = page.counts.cumsum(dtype=np.int64), None

@@ -6,6 +6,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.columns.device_pages import DevicePage
@@ -26,6 +27,8 @@ from iotdb_cluster.types.paths import check_device, is_prefix, split_series
 PAGE_CELLS = 1 << 20
 _CELL_BYTES = 9
 """The most bytes of a cell on the wire, apart from the content of a string."""
+_LEAST_OFFERED = 16
+"""Each page costs some work for all devices that are offered to it. So a cursor follows the number that fitted last."""
 
 Readable = frozenset[str] | None
 """The measurements of a device that a user may read. None stands for all."""
@@ -72,6 +75,42 @@ async def scan_devices(
     Devices whose database this node does not know have no rows. So the caller must have synced the meta log.
     """
     return await finder.retry_while_moving(partial(_scan_once, finder, scan, grants, max_cells))
+
+
+class DeviceCursor:
+    """Reads all pages of a scan of any number of devices. It checks no grants.
+
+    The rows of one device come in order of time, and on consecutive pages. The devices come region by region.
+    """
+
+    def __init__(self, finder: RouteFinder, scan: DeviceScan, max_cells: int = PAGE_CELLS) -> None:
+        self._finder = finder
+        self._scan = scan
+        self._max_cells = max_cells
+        self._waiting = np.arange(len(scan.devices))
+        """The positions in the scan of the devices with unread rows. `_resume` applies to the first of them."""
+        self._resume = scan.resume
+        self._offered_count = SCAN_MAX_DEVICES
+
+    @property
+    def has_more(self) -> bool:
+        return len(self._waiting) > 0 and self._scan.first <= self._scan.last
+
+    async def next_page(self) -> tuple[NDArray[np.intp], DevicePage]:
+        """The position in the scan of each device of the next page, and that page."""
+        offered = [self._scan.devices[at] for at in self._waiting[: self._offered_count].tolist()]
+        scan = replace(self._scan, devices=offered, resume=self._resume)
+        in_region, page = await scan_devices(self._finder, scan, None, self._max_cells)
+        read = np.array(in_region[: len(page.counts)])
+        positions = self._waiting[read]
+        # A page covers one region, so it may skip devices. These keep waiting.
+        self._waiting = np.delete(self._waiting, read)
+        self._resume = page.resume
+        if page.resume is not None:
+            # The page has ended within its last device, so that device must come first in the next request.
+            self._waiting = np.insert(self._waiting, 0, positions[-1])
+        self._offered_count = min(SCAN_MAX_DEVICES, max(_LEAST_OFFERED, 2 * int(read[-1] + 1)))
+        return positions, page
 
 
 async def _scan_once(

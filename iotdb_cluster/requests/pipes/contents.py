@@ -13,21 +13,23 @@ from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.scan.device_kinds import schema_version
-from iotdb_cluster.query.scan.devices import PAGE_CELLS, scan_devices
+from iotdb_cluster.query.scan.devices import PAGE_CELLS, DeviceCursor
 from iotdb_cluster.requests.pipes.call import PipeCall
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.bounded_cache import BoundedCache
-from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan, RowChoice
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     DIGEST_MAX_POINTS,
     Database,
     DigestRequest,
     DigestResponse,
+    DigestTable,
     ExpiredTimes,
     PipeSchema,
     RangeDigest,
     Scope,
+    add_digests,
 )
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Measurement
@@ -111,31 +113,24 @@ async def digests(call: PipeCall, request: DigestRequest) -> DigestResponse:
 
 
 async def _count(
-    call: PipeCall, request: DigestRequest, scope: Scope, waiting: Sequence[str]
+    call: PipeCall, request: DigestRequest, scope: Scope, devices: Sequence[str]
 ) -> tuple[tuple[RangeDigest, ...], bool]:
     """The digests of a scope with these devices, and whether they are complete."""
-    totals: dict[tuple[str, str], RangeDigest] = {}
+    totals = DigestTable()
     points = 0
-    resume = None
     begin = len(request.database.path)
-    max_points = request.max_points
-    while waiting and scope.first <= scope.last:
-        if (points > max_points or len(totals) > _DIGESTS_MAX) and scope.first < scope.last:
+    scan = DeviceScan(devices, None, scope.first, scope.last, RowChoice.WITH_VALUES)
+    cursor = DeviceCursor(call.catalog.finder, scan, min(PAGE_CELLS, 2 * request.max_points))
+    while cursor.has_more:
+        if (points > request.max_points or len(totals) > _DIGESTS_MAX) and scope.first < scope.last:
             return tuple(totals.values()), False
-        offered = waiting[:SCAN_MAX_DEVICES]
-        scan = DeviceScan(offered, None, scope.first, scope.last, RowChoice.WITH_VALUES, resume)
-        positions, page = await scan_devices(call.catalog.finder, scan, None, min(PAGE_CELLS, 2 * max_points))
-        read = [offered[at] for at in positions[: len(page.counts)]]
+        positions, page = await cursor.next_page()
         filled = np.flatnonzero(page.counts)
-        devices = tuple([read[at][begin:] for at in filled.tolist()])
-        rows = DeviceRows(devices, np.cumsum(page.counts[filled], dtype=ENDS), page.times, page.columns)
-        for digest in digests_of(rows, by_series=request.by_series):
-            totals[digest.key] = totals[digest.key].with_more(digest) if digest.key in totals else digest
-            points += digest.points
-        done = set(read)
-        resume = page.resume
-        unfinished = [] if resume is None else read[-1:]
-        waiting = [*unfinished, *(device for device in offered if device not in done), *waiting[len(offered) :]]
+        relative_paths = tuple([devices[at][begin:] for at in positions[filled].tolist()])
+        rows = DeviceRows(relative_paths, np.cumsum(page.counts[filled], dtype=ENDS), page.times, page.columns)
+        counted = list(digests_of(rows, by_series=request.by_series))
+        add_digests(totals, counted)
+        points += sum(digest.points for digest in counted)
     return tuple(totals.values()), True
 
 
