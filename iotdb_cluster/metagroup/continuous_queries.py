@@ -10,12 +10,10 @@ from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused,
 from iotdb_cluster.metagroup.continuous_query import (
     ContinuousQuery,
     GuardedExpiry,
-    Loss,
     PathTimes,
     Reopened,
     Upkeep,
     WaitPause,
-    read_losses,
 )
 from iotdb_cluster.metagroup.continuous_query_steps import (
     ANY_ROUND,
@@ -28,18 +26,16 @@ from iotdb_cluster.metagroup.continuous_query_steps import (
     PointsChanged,
     RulesAdded,
 )
+from iotdb_cluster.metagroup.losses import Loss, joined_losses, read_losses
 from iotdb_cluster.payloads.reader import PayloadReader, each, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.ttl_rules import expired_for
 
-LOSSES_MAX = 32
-"""A query with more losses keeps one for each cause, which covers the times of all of them."""
 REOPENED_MAX = 1_024
 """A query forgets the oldest ones beyond that. Then further points of these times are reported as a loss."""
 
-_SEVERAL = "several databases or series"
 
 Step = (
     RulesAdded
@@ -299,29 +295,6 @@ class ContinuousQueries:
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
     """Rules that give each device the later of its two expired times."""
     return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
-
-
-def joined_losses(losses: Sequence[Loss]) -> list[Loss]:
-    """Join the sorted losses of one query or pipe where they touch. If too many are left, join all of each cause."""
-    joined: list[Loss] = []
-    for loss in losses:
-        before = joined[-1] if joined else None
-        if before and (before.cause, before.detail) == (loss.cause, loss.detail) and loss.first <= before.last + 1:
-            joined[-1] = before._replace(last=max(before.last, loss.last))
-        else:
-            joined.append(loss)
-    if len(joined) <= LOSSES_MAX:
-        return joined
-    return [_hull(list(same)) for _, same in groupby(joined, key=lambda loss: loss.cause)]
-
-
-def _hull(losses: Sequence[Loss]) -> Loss:
-    details = {loss.detail for loss in losses}
-    return losses[0]._replace(
-        detail=details.pop() if len(details) == 1 else _SEVERAL,
-        first=min(loss.first for loss in losses),
-        last=max(loss.last for loss in losses),
-    )
 
 
 def _joined_reopened(known: tuple[Reopened, ...], new: Sequence[Reopened]) -> tuple[Reopened, ...]:

@@ -1,9 +1,9 @@
 """What the meta group knows about one continuous query, and about the expiry of a database that queries read."""
 
-from enum import IntEnum
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.payloads.backlogs import encode_backlog, read_backlog
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
@@ -132,47 +132,6 @@ class ContinuousQuery(NamedTuple):
         )
 
 
-class LossCause(IntEnum):
-    """Why results are missing or outdated. The numbers are stored."""
-
-    EXPIRED_UNREAD = 1
-    """The wait of an expiry ended before the query had computed the windows."""
-    PARTLY_EXPIRED = 2
-    """Points were written, deleted or first seen in windows that had lost other points by expiry."""
-    LEFT_OUT = 3
-    """The results of some series could not be computed or stored."""
-    EXPIRED_UNSENT = 4
-    """Of a pipe, like the next ones. Points expired before they were sent, because a disk was low."""
-    EXPIRED_LEFT_OUT = 5
-    """Points expired while the centre could not take some series."""
-    DELETE_NOT_CARRIED = 6
-    """The centre may have points at the times of a DELETE that the edge never had."""
-    VALUES_KEPT = 7
-    """The centre has other values than an adopted edge, and they may be newer."""
-
-
-class Loss(NamedTuple):
-    """A time range that a continuous query or a pipe could not keep up to date.
-
-    The windows of a query may lack results there, or have outdated ones. A pipe's centre may differ from its edge.
-    """
-
-    owner: str
-    """The name of the query or the pipe."""
-    cause: LossCause
-    detail: str
-    """The database or the series that it concerns."""
-    first: int
-    last: int
-
-    def encode(self) -> bytes:
-        return text(self.owner) + bytes((self.cause,)) + text(self.detail) + i64(self.first) + i64(self.last)
-
-    @classmethod
-    def read(cls, reader: PayloadReader) -> "Loss":
-        return cls(reader.text(), reader.ordinal(LossCause, reader.u8()), reader.text(), reader.i64(), reader.i64())
-
-
 class WaitPause(NamedTuple):
     """The part of a wait in which the cluster did not run. It needs `Feature.EXPIRY_PAUSES`."""
 
@@ -207,23 +166,3 @@ class GuardedExpiry(NamedTuple):
     @classmethod
     def read(cls, reader: PayloadReader) -> "GuardedExpiry":
         return cls(reader.text(), read_path_times(reader), reader.each(reader.text, 4), reader.i64())
-
-
-def encode_spans(spans: tuple[Span, ...]) -> bytes:
-    return each(spans, lambda span: i64(span.first) + i64(span.last) + text(span.deleted))
-
-
-def read_spans(reader: PayloadReader) -> tuple[Span, ...]:
-    return reader.each(lambda: Span(reader.i64(), reader.i64(), reader.text()), 20)
-
-
-def encode_backlog(backlog: Backlog) -> bytes:
-    return i64(backlog.round) + encode_spans(backlog.taken) + encode_spans(backlog.waiting)
-
-
-def read_backlog(reader: PayloadReader) -> Backlog:
-    return Backlog(reader.i64(), read_spans(reader), read_spans(reader))
-
-
-def read_losses(reader: PayloadReader) -> tuple[Loss, ...]:
-    return reader.each(lambda: Loss.read(reader), 25)

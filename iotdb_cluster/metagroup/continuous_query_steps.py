@@ -5,17 +5,9 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.metagroup.continuous_query import (
-    ContinuousQuery,
-    GuardedExpiry,
-    Loss,
-    PathTimes,
-    Reopened,
-    WaitPause,
-    encode_spans,
-    read_losses,
-    read_spans,
-)
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, PathTimes, Reopened, WaitPause
+from iotdb_cluster.metagroup.losses import Loss, read_losses
+from iotdb_cluster.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import Span

@@ -3,14 +3,8 @@
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.metagroup.continuous_query import (
-    Loss,
-    encode_backlog,
-    encode_spans,
-    read_backlog,
-    read_losses,
-    read_spans,
-)
+from iotdb_cluster.metagroup.losses import Loss, read_losses
+from iotdb_cluster.payloads.backlogs import encode_backlog, encode_spans, read_backlog, read_spans
 from iotdb_cluster.payloads.pipes import encode_database, read_database
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span

@@ -5,9 +5,10 @@ from dataclasses import dataclass, replace
 from typing import assert_never
 
 from iotdb_cluster.errors import ChangeRunning
-from iotdb_cluster.metagroup.continuous_queries import PlanOutdated, joined_losses
-from iotdb_cluster.metagroup.continuous_query import Loss, LossCause, PathTimes
+from iotdb_cluster.metagroup.continuous_queries import PlanOutdated
+from iotdb_cluster.metagroup.continuous_query import PathTimes
 from iotdb_cluster.metagroup.continuous_query_steps import ExpiryAllowed, PipeWait, PointsChanged
+from iotdb_cluster.metagroup.losses import Loss, LossCause, joined_losses
 from iotdb_cluster.metagroup.pipe import LEASE_MS, IncomingPipe, Pipe
 from iotdb_cluster.metagroup.pipe_steps import (
     NO_RECORD,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
-from iotdb_cluster.metagroup.continuous_query import Loss
+from iotdb_cluster.metagroup.losses import Loss
 from iotdb_cluster.metagroup.pipe import Pipe
 from iotdb_cluster.pipe.copier import Outcome
 from iotdb_cluster.types.backlog import Span, subtracted

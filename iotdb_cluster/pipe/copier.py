@@ -11,8 +11,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask
-from iotdb_cluster.metagroup.continuous_queries import joined_losses
-from iotdb_cluster.metagroup.continuous_query import Loss, LossCause
+from iotdb_cluster.metagroup.losses import Loss, LossCause, joined_losses
 from iotdb_cluster.metagroup.pipe import Link
 from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.comparison import Comparison, Difference, DifferenceKind

@@ -7,16 +7,8 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.metagroup import continuous_query
-from iotdb_cluster.metagroup.continuous_queries import LOSSES_MAX, ContinuousQueries
-from iotdb_cluster.metagroup.continuous_query import (
-    ContinuousQuery,
-    GuardedExpiry,
-    Loss,
-    LossCause,
-    Reach,
-    Reopened,
-    WaitPause,
-)
+from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Reach, Reopened, WaitPause
 from iotdb_cluster.metagroup.continuous_query_steps import (
     ANY_ROUND,
     ContinuousQueryAdded,
@@ -31,6 +23,7 @@ from iotdb_cluster.metagroup.continuous_query_steps import (
     SeenQuery,
     read_continuous_query_step,
 )
+from iotdb_cluster.metagroup.losses import LOSSES_MAX, Loss, LossCause
 from iotdb_cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.ttls import Ttls

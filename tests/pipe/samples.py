@@ -6,7 +6,7 @@ from iotdb_cluster.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import object_array
 from iotdb_cluster.metagroup import pipe_steps as steps
-from iotdb_cluster.metagroup.continuous_query import Loss, LossCause
+from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.metagroup.pipe import IncomingPipe, Link, Pipe, PipeOptions, PipeView, Sweep
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.payloads import pipes as codec

@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.errors import StatusCode
-from iotdb_cluster.metagroup.continuous_query import LossCause
+from iotdb_cluster.metagroup.losses import LossCause
 from iotdb_cluster.requests.continuous.results import NO_TIMES, ResultRules
 from tests.random_sql.weighted_oracle import WeightedCall, agree
 from tests.sim.bugs.fit import FitCheck

@@ -7,7 +7,7 @@ import pytest
 from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.metagroup import pipes
-from iotdb_cluster.metagroup.continuous_query import LossCause
+from iotdb_cluster.metagroup.losses import LossCause
 from iotdb_cluster.metagroup.pipe_steps import Resync
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.pipe import agenda, schemas, sender, sweep

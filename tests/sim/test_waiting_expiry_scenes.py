@@ -10,7 +10,7 @@ from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQue
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.errors import StatusCode, Unsupported
 from iotdb_cluster.metagroup import continuous_queries
-from iotdb_cluster.metagroup.continuous_query import LossCause
+from iotdb_cluster.metagroup.losses import LossCause
 from iotdb_cluster.pending import pause
 from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.continuous.run import ContinuousQueryRun

@@ -5,8 +5,9 @@ from itertools import product
 
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Loss, LossCause, WaitPause
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, WaitPause
 from iotdb_cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, PipeWait, SeenQuery
+from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.metagroup.pipe import Pipe
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.formats import Feature, supports

@@ -5,7 +5,7 @@ from datetime import UTC, tzinfo
 from iotdb_cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.controllers.retention.query_reports import time_text
-from iotdb_cluster.metagroup.continuous_query import Loss, LossCause
+from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.metagroup.pipe import Pipe
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.precision import Precision

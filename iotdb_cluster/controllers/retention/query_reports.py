@@ -3,7 +3,8 @@
 from datetime import UTC, tzinfo
 
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.metagroup.continuous_query import ContinuousQuery, Loss, LossCause
+from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.datetimes import to_datetime

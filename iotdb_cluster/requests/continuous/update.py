@@ -10,8 +10,9 @@ from iotdb_cluster.columns.values import Times
 from iotdb_cluster.controllers.retention.pending_windows import first_changed, first_needed, statement_of
 from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, ValueRefused
 from iotdb_cluster.metagroup.continuous_queries import REOPENED_MAX
-from iotdb_cluster.metagroup.continuous_query import EVERY_DEVICE, ContinuousQuery, Loss, LossCause, Reopened
+from iotdb_cluster.metagroup.continuous_query import EVERY_DEVICE, ContinuousQuery, Reopened
 from iotdb_cluster.metagroup.continuous_query_steps import RunNotes
+from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts

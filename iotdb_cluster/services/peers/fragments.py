@@ -6,8 +6,8 @@ from typing import Any, Protocol
 
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import MalformedInput, SlotMoving
-from iotdb_cluster.metagroup.continuous_query import encode_backlog, read_backlog
 from iotdb_cluster.partition.slots import SLOT_COUNT
+from iotdb_cluster.payloads.backlogs import encode_backlog, read_backlog
 from iotdb_cluster.payloads.devices import decode_page, encode_page
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.payloads.reader import read_all
