@@ -13,7 +13,6 @@ import structlog
 
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.statuses import is_transient
-from iotdb_cluster.controllers.retention.query_reports import time_text
 from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed
 from iotdb_cluster.metagroup.pipe import LEASE_MS, IncomingPipe, Pipe, PipeOptions, PipeView
 from iotdb_cluster.metagroup.pipe_steps import (
@@ -33,6 +32,7 @@ from iotdb_cluster.pipe.resync import resync_of
 from iotdb_cluster.pipe.schemas import SchemaCopy
 from iotdb_cluster.pipe.sweep import DailySweep
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, subtracted
+from iotdb_cluster.types.datetimes import time_text
 from iotdb_cluster.types.jobs import safe_text
 from iotdb_cluster.types.pipes import PIPE_JOB, PipeRefused, Scope
 

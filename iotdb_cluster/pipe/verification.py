@@ -4,13 +4,13 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
 
-from iotdb_cluster.controllers.retention.pipe_reports import exact_time_text
 from iotdb_cluster.pipe.client import PipeClient, check_precisions
 from iotdb_cluster.pipe.comparison import Comparison, Difference, DifferenceKind
 from iotdb_cluster.pipe.pieces import Pieces, Selection
 from iotdb_cluster.pipe.schemas import device_differences, series_text, unfit_text
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined
+from iotdb_cluster.types.datetimes import exact_time_text
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, PipeSchema
 from iotdb_cluster.types.wording import counted
 

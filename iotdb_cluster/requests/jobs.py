@@ -1,7 +1,6 @@
 """Records the reports of jobs, and executes SHOW JOBS and DROP JOB (docs/operate.md, "Jobs")."""
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.retention.query_reports import time_text
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.metagroup.jobs import Job, JobDropped, JobReported
 from iotdb_cluster.metagroup.member import plan_of
@@ -11,6 +10,7 @@ from iotdb_cluster.requests.permissions import MAINTAIN, READ_TIMESERIES, Permis
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.statements import DropJob
+from iotdb_cluster.types.datetimes import time_text
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.jobs import Incident, JobStatus

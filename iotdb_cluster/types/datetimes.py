@@ -1,4 +1,4 @@
-"""Converts times of points to datetimes and back."""
+"""Converts times of points to datetimes and back, and to strings for messages."""
 
 import re
 from datetime import UTC, date, datetime, timedelta, tzinfo
@@ -8,6 +8,7 @@ from iotdb_cluster.types.precision import Precision
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND = timedelta(seconds=1)
 _MICROSECOND = timedelta(microseconds=1)
+_SECONDS_END = len("2000-01-01T00:00:00")
 
 
 def from_datetime(value: datetime, precision: Precision) -> int:
@@ -22,6 +23,23 @@ def to_datetime(time: int, zone: tzinfo, precision: Precision) -> tuple[datetime
     """
     seconds, rest = divmod(time, precision.per_second)
     return (_EPOCH + seconds * _SECOND).astimezone(zone), rest
+
+
+def time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
+    """None for a time outside of the years 1 to 9999, such as the least one."""
+    try:
+        return to_datetime(time, zone, precision)[0].isoformat()
+    except OverflowError:
+        return None
+
+
+def exact_time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
+    """As `time_text`, but with the fraction of the second, if there is one. So it can name a single point."""
+    whole = time_text(time, zone, precision)
+    rest = time % precision.per_second
+    if whole is None or not rest:
+        return whole
+    return f"{whole[:_SECONDS_END]}.{str(precision.per_second + rest)[1:]}{whole[_SECONDS_END:]}"
 
 
 def date_number(text: str) -> int:

@@ -1,17 +1,14 @@
 """Describes the pipes for SHOW, `status`, the console and the metrics."""
 
-from datetime import UTC, tzinfo
+from datetime import UTC
 
 from iotdb_cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
-from iotdb_cluster.controllers.retention.query_reports import time_text
 from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.metagroup.pipe import Pipe
 from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.datetimes import exact_time_text
 from iotdb_cluster.types.report import PipeReport
-
-_SECONDS_END = len("2000-01-01T00:00:00")
 
 _CAUSES = {
     LossCause.EXPIRED_UNSENT: "a disk was low, so points expired before they were sent",
@@ -23,15 +20,6 @@ _CAUSES = {
 
 def reason_of_loss(loss: Loss) -> str:
     return _CAUSES.get(loss.cause, loss.cause.name).format(loss.detail)
-
-
-def exact_time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
-    """As `time_text`, but with the fraction of the second, if there is one. So it can name a single point."""
-    whole = time_text(time, zone, precision)
-    rest = time % precision.per_second
-    if whole is None or not rest:
-        return whole
-    return f"{whole[:_SECONDS_END]}.{str(precision.per_second + rest)[1:]}{whole[_SECONDS_END:]}"
 
 
 def holds_expiry(state: MetaState, pipe: Pipe, time_ns: int) -> bool:

@@ -1,14 +1,13 @@
 """Describes the continuous queries for SHOW, `status`, the console and the metrics."""
 
-from datetime import UTC, tzinfo
+from datetime import UTC
 
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.datetimes import to_datetime
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.datetimes import time_text
 from iotdb_cluster.types.report import QueryReport
 
 _CAUSES = {
@@ -35,14 +34,6 @@ def error_of(state: MetaState, query: ContinuousQuery) -> str:
 def reason_of(loss: Loss) -> str:
     detail = current_path_text(loss.detail) if loss.cause is LossCause.EXPIRED_UNREAD else loss.detail
     return _CAUSES[loss.cause].format(detail)
-
-
-def time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
-    """None for a time outside of the years 1 to 9999, such as the least one."""
-    try:
-        return to_datetime(time, zone, precision)[0].isoformat()
-    except OverflowError:
-        return None
 
 
 def query_reports(state: MetaState, time_ns: int) -> tuple[QueryReport, ...]:

@@ -6,8 +6,7 @@ from functools import partial
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.retention.pipe_reports import exact_time_text, holds_expiry, reason_of_loss
-from iotdb_cluster.controllers.retention.query_reports import time_text
+from iotdb_cluster.controllers.retention.pipe_reports import holds_expiry, reason_of_loss
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.metagroup.jobs import Job
 from iotdb_cluster.metagroup.member import plan_of
@@ -22,6 +21,7 @@ from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.ttl_changes import databases_of_rule
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.statements import ClearPipeLosses, DropPipe
+from iotdb_cluster.types.datetimes import exact_time_text, time_text
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.jobs import JobState, JobTrouble
 from iotdb_cluster.types.paths import ROOT

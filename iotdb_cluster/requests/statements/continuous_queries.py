@@ -7,7 +7,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of, time_text
+from iotdb_cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused, NoLeader, OutcomeUnknown, PathNotFound
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.metagroup.continuous_query_steps import (
@@ -46,6 +46,7 @@ from iotdb_cluster.sql.continuous import (
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.datetimes import time_text
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT, split_series
