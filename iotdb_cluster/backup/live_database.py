@@ -13,8 +13,8 @@ from iotdb_cluster.client.row_calls import RowCalls
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, Positions, block_of
+from iotdb_cluster.columns.expired_rows import count_expired_points
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.errors import OutOfTtl
 from iotdb_cluster.metagroup.tag_keys import PathKeys
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.patterns import BELOW
@@ -81,11 +81,7 @@ class LiveDatabase:
         expired = 0
         for piece, _ in block_calls(self.path, rows):
             refused = self._writes.insert_blocks([TableBlock(block_of(piece), np.arange(len(piece)), piece.points)])
-            for error in refused.values():
-                if error.code != OutOfTtl.code:
-                    raise error
-            if refused:
-                expired += piece.where(np.isin(np.arange(len(piece)), list(refused))).points
+            expired += count_expired_points(piece, refused)
         return expired
 
 

@@ -23,13 +23,12 @@ from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.schema import DataType, LogicalType, Measurement, TimeseriesSchema
+from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType, Measurement
 from iotdb_cluster.types.ttl_rules import expired_for
 
 _NOT_CHOSEN, _NO_PLACE = -1, -2
 """In place of the type of a live series: the merge leaves this series out, or no live series can take its values."""
 
-_STRINGS = frozenset({DataType.TEXT, LogicalType.STRING})
 
 SavedSeries = Mapping[str, Sequence[tuple[Measurement, ...]]]
 """The measurements of each device, in a few tuples that similar devices share."""
@@ -144,10 +143,10 @@ class Merger:
         """For each chosen measurement of a device, the type in which the database stores it, or `_NO_PLACE`."""
         live, found = self._live_types.get(device, {}), dict[str, int]()
         for each in self._measurements_of(device):
-            saved = _type_of(each)
+            saved = each.sql_type
             # A dry run has not created the missing series.
             now = live.get(each.name, saved if self._options.is_dry_run else None)
-            if now is not None and (now is saved or {now, saved} <= NUMBERS or {now, saved} <= _STRINGS):
+            if now is not None and (now is saved or {now, saved} <= NUMBERS or {now, saved} <= STRING_TYPES):
                 found[each.name] = now.stored_as if isinstance(now, LogicalType) else now
             else:
                 found[each.name] = _NO_PLACE
@@ -188,7 +187,7 @@ class Merger:
         path, now = series_path(device, name), self._live_types.get(device, {}).get(name)
         if now is None:
             return f"{path} cannot be created, because other series lie above or below it now"
-        saved = next(_type_of(each) for each in self._measurements_of(device) if each.name == name)
+        saved = next(each.sql_type for each in self._measurements_of(device) if each.name == name)
         return f"{path} was {saved.name}, and is {now.name} now"
 
     def _merge(self, rows: DeviceRows) -> None:
@@ -216,11 +215,6 @@ class Merger:
         expired = self._live.write(rows) if len(rows) and not self._options.is_dry_run else 0
         self._counts.expired += expired
         return rows.points - expired
-
-
-def _type_of(measurement: Measurement) -> DataType | LogicalType:
-    schema = TimeseriesSchema(measurement.name, measurement.data_type, props=measurement.props)
-    return schema.logical_type or schema.data_type
 
 
 def _valid_of(column: Column) -> Mask:

@@ -19,10 +19,8 @@ from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.sizes import CALL_BYTES, MIB
 
-CALL_BYTES = 768 * 1024
-"""Fits the least `frame_max_mb`."""
 SERIES_PER_CALL = 1_000
 
 _ERRORS_OF_WRONG_CONTENT = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)

@@ -1,6 +1,5 @@
 """The command `iotdb-cluster pipe`."""
 
-import ipaddress
 import re
 import signal
 import sys
@@ -22,7 +21,7 @@ from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pace import Pace, Timer
 from iotdb_cluster.pipe.sender import PipeSender
 from iotdb_cluster.pipe.verification import Verification
-from iotdb_cluster.settings import Settings
+from iotdb_cluster.settings import Settings, is_loopback
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.times import duration_of
 from iotdb_cluster.tls import Certificates
@@ -108,7 +107,7 @@ def pipe(
         stack.callback(edge.close)
         stack.callback(centre.close)
         set_up_logging(Settings(log_file=""))
-        if not has_tls and not all(_is_loopback(host) for host, _ in nodes):
+        if not has_tls and not all(is_loopback(host) for host, _ in nodes):
             remedy = "anybody on the link can read the password and the points: --to-ca-file"
             log.warning("pipe_without_tls", remedy=remedy)
         if verify:
@@ -198,10 +197,3 @@ def _interval(text: str) -> int:
     if not INTERVAL_RANGE_MS[0] <= interval_ms <= INTERVAL_RANGE_MS[1]:
         raise CommandRefused(f"--every {text}: choose a duration from 100ms to 31d, such as 10s")
     return interval_ms
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

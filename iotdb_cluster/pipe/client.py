@@ -42,7 +42,7 @@ from iotdb_cluster.wire.codec import ApplicationError
 
 TIMEOUT_MS = 30_000
 LONGEST_TIMEOUT_MS = 960_000
-_CALL_BYTES = 200
+_OVERHEAD_BYTES = 200
 """About what the frames, the names and the headers of TCP add to a call and its answer."""
 _CELL_BYTES = 9
 _REPETITIONS = 4
@@ -143,7 +143,7 @@ class PipeClient(Session):
         begun_s = self.pace.timer.now_s()
         with self._labelled():
             for block in self.scan([self.database.path + device for device in devices], names, first, last):
-                self.pace.after_call(_CALL_BYTES + _CELL_BYTES * len(block) * (1 + len(block.columns)), begun_s)
+                self.pace.after_call(_OVERHEAD_BYTES + _CELL_BYTES * len(block) * (1 + len(block.columns)), begun_s)
                 relative_paths = tuple([device[begin:] for device in block.devices])
                 yield DeviceRows(relative_paths, np.cumsum(block.counts, dtype=ENDS), block.times, block.columns)
                 begun_s = self.pace.timer.now_s()
@@ -202,7 +202,7 @@ class PipeClient(Session):
             answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
             body = bytes(answer.body or b"")
             sent_bytes = sum(len(argument) for argument in arguments if isinstance(argument, bytes))
-            self.pace.after_call(_CALL_BYTES + sent_bytes + len(body), begun_s)
+            self.pace.after_call(_OVERHEAD_BYTES + sent_bytes + len(body), begun_s)
             if answer.isFinal:
                 raise PipeRefused(answer.status.statusType.message)
             check(answer.status)

@@ -9,10 +9,8 @@ from iotdb_cluster.columns.blocks import DeviceRows, joined
 from iotdb_cluster.payloads.packed_rows import CELLS_MAX, pack_rows
 from iotdb_cluster.pipe.client import PipeClient, Route
 from iotdb_cluster.types.pipes import Removal
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.sizes import CALL_BYTES, MIB
 
-CALL_BYTES = 768 * 1024
-"""Fits the least `frame_max_mb`."""
 _ROWS_MAX_BYTES = 16 * MIB
 """For the rows of a request before they are packed. Long strings that repeat themselves pack into next to nothing."""
 _REMOVALS_OF_CALL = 500

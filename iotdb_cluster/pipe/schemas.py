@@ -9,7 +9,13 @@ from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.pipes import PipeSchema
-from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, DataType, LogicalType, Measurement, logical_type_in
+from iotdb_cluster.types.schema import (
+    ALIAS,
+    ATTRIBUTE,
+    STRING_TYPES,
+    TAG,
+    Measurement,
+)
 
 LOOK_S = 60.0
 """No version tells of changed tags, attributes and aliases. So the whole schema is compared this often."""
@@ -20,7 +26,6 @@ _DEVICES_OF_CALL = 2_000
 _MEASUREMENTS_OF_CALL = 4_000
 _PASSES = 3
 """An alias that moves from one series to another is removed in one pass, and set in the next."""
-_STRINGS = frozenset({DataType.TEXT, LogicalType.STRING})
 
 Measurements = tuple[Measurement, ...]
 Carried = Mapping[str, frozenset[ColumnKey]]
@@ -64,13 +69,9 @@ def _difference(edge: Measurements, centre: Measurements) -> DeviceDifference:
     )
 
 
-def type_of(measurement: Measurement) -> DataType | LogicalType:
-    return logical_type_in(measurement.props) or measurement.data_type
-
-
 def _fits(mine: Measurement, theirs: Measurement) -> bool:
     """Not even a wider number fits. Its bits would differ, so the checksums of the sides could never agree."""
-    return type_of(mine) is type_of(theirs) or {type_of(mine), type_of(theirs)} <= _STRINGS
+    return mine.sql_type is theirs.sql_type or {mine.sql_type, theirs.sql_type} <= STRING_TYPES
 
 
 def _with_labels_of(mine: Measurement, theirs: Measurement) -> Measurement:
@@ -88,7 +89,7 @@ def series_text(database: str, device: str, name: str) -> str:
 
 def unfit_text(database: str, device: str, mine: Measurement, theirs: Measurement) -> str:
     return (
-        f"{series_text(database, device, mine.name)} is {type_of(mine).name}, but {type_of(theirs).name} at the centre"
+        f"{series_text(database, device, mine.name)} is {mine.sql_type.name}, but {theirs.sql_type.name} at the centre"
     )
 
 

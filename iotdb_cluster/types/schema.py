@@ -70,6 +70,8 @@ WIDTH_BYTES = {
 }
 """Bytes of a value on the wire. TEXT values carry their length."""
 
+STRING_TYPES = frozenset({DataType.TEXT, LogicalType.STRING})
+"""A series of either type takes the values of the other unchanged."""
 
 EXACT_IN_DOUBLE = 1 << 53
 """A DOUBLE holds every whole number up to this size."""
@@ -128,6 +130,11 @@ class Measurement:
     encoding: Encoding = Encoding.PLAIN
     compression: Compression = Compression.SNAPPY
     props: Properties = ()
+
+    @property
+    def sql_type(self) -> DataType | LogicalType:
+        """The type that current clients see. `data_type` is the one in which the values are stored."""
+        return logical_type_in(self.props) or self.data_type
 
 
 @dataclass(frozen=True, slots=True)

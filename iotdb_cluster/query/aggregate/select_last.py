@@ -28,7 +28,7 @@ from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import ROOT, series_path
-from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema, logical_type_in
+from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
 
 TEXT = DataType.TEXT
 COLUMNS = (OutputColumn("Timeseries", TEXT), OutputColumn("Value", TEXT), OutputColumn("DataType", TEXT))
@@ -78,7 +78,7 @@ class LastSeries:
             for each in run.measurements:
                 cells.key_numbers.append(keys.setdefault((each.name, each.data_type), len(keys)))
                 cells.names.append(name_of(each.name))
-                cells.type_names.append((logical_type_in(each.props) or each.data_type).name.encode())
+                cells.type_names.append(each.sql_type.name.encode())
         # The following arrays have an item for each device of each run, and are then repeated for its series.
         sizes = np.array([len(run.devices) for run in runs], np.int64)
         counts = np.array([len(run.measurements) for run in runs], np.int64).repeat(sizes)

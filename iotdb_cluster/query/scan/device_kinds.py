@@ -18,7 +18,7 @@ from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.types.devices import DeviceKind
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.schema import Measurement, logical_type_in
+from iotdb_cluster.types.schema import Measurement
 
 _VERSION_BYTES = 7
 """So the version is a positive i64."""
@@ -43,7 +43,7 @@ def _devices_of(tag_keys: TagKeys, grants: ReadGrants | None, rows: Iterable[Lis
     @cache
     def kind_number(own: tuple[int, ...], readable: Readable, keys: tuple[str, ...]) -> int | None:
         found = [each for run in own for each in runs[run] if readable is None or each.name in readable]
-        measurements = sorted((each.name, logical_type_in(each.props) or each.data_type) for each in found)
+        measurements = sorted((each.name, each.sql_type) for each in found)
         return kinds.setdefault(DeviceKind(tuple(measurements), keys), len(kinds)) if measurements else None
 
     numbers: dict[str, int] = {}

@@ -7,7 +7,8 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
-from iotdb_cluster.errors import ChangeRunning, OutOfTtl, PathNotFound, ValueRefused
+from iotdb_cluster.columns.expired_rows import count_expired_points
+from iotdb_cluster.errors import ChangeRunning, PathNotFound, ValueRefused
 from iotdb_cluster.metagroup.pipe import PipeView
 from iotdb_cluster.metagroup.pipe_steps import PipeAccepted
 from iotdb_cluster.metagroup.state import MetaState
@@ -108,10 +109,7 @@ def _parts_of(rows: DeviceRows, max_bytes: int) -> Iterator[DeviceRows]:
 async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
     blocks = RowBlocks(len(rows), [PlacedBlock(block_of(rows), np.arange(len(rows)))], [])
     refused = await writes.insert_rows(blocks, call.deadline)
-    for error in refused.values():
-        if error.code != OutOfTtl.code:
-            raise error
-    return rows.where(np.isin(np.arange(len(rows)), list(refused))).points if refused else 0
+    return count_expired_points(rows, refused)
 
 
 async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
