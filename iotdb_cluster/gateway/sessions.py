@@ -6,17 +6,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
-import structlog
-
 from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.client.session import FETCH_ROWS, Session, first_words
+from iotdb_cluster.client.session import FETCH_ROWS, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.gateway_proof import forwarded_for
-from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
-
-log = structlog.get_logger()
 
 IDLE_S = 60.0
 LOGIN_MAX_S = 30.0
@@ -41,7 +37,7 @@ def _login_key(account: Account) -> int:
     return hash((account.user, account.password))
 
 
-class PooledSession(Session):
+class PooledSession(InternalSession):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
     """The address that the node knows for this session; None if it may be that of any earlier request."""
@@ -56,18 +52,8 @@ class PooledSession(Session):
         return now_s - self.used_at_s >= IDLE_S or now_s - self.created_at_s >= AGE_MAX_S
 
     def log_in_for(self, client: str, key: str) -> None:
-        self._forwarded = forwarded_for(client, key) if key else {}
-        self._account.configuration = {**self._forwarded, REPORTS_REFUSALS: "true"}
+        self.set_login_options(forwarded=forwarded_for(client, key) if key else {}, reports_refusals=True)
         self.open()
-
-    def report_refusal(self, causes: Sequence[str]) -> None:
-        """Add the current request to SHOW REFUSED WRITES. If that fails, the request still gets its own error."""
-        shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
-        try:
-            self._call("reportRefusal", lambda at: (at, shown, self._forwarded), check_answer=lambda answer: None)
-        except RequestError as error:
-            # Nodes before 0.4.0 lack this method.
-            log.debug("refusal_not_reported", reason=error.message)
 
 
 class Sessions:

@@ -7,9 +7,9 @@ from typing import Any
 
 import numpy as np
 
-from iotdb_cluster.client.failover import Address, Failover
+from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.internal_session import InternalSession, Route
 from iotdb_cluster.client.logins import Login
-from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, RequestError, Unsupported
@@ -18,7 +18,6 @@ from iotdb_cluster.metagroup.pipe_steps import PipeStep
 from iotdb_cluster.payloads import pipes as codec
 from iotdb_cluster.payloads.reader import PayloadReader, read_all
 from iotdb_cluster.pipe.pace import Pace
-from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
@@ -49,11 +48,8 @@ _REPETITIONS = 4
 _CA_FLAG = "--ca-file"
 _DEVICES_OF_CALL = 20_000
 
-Route = Failover[Login]
-"""The connection to a leader, or to one of the given nodes if it cannot be reached."""
 
-
-class PipeClient(Session):
+class PipeClient(InternalSession):
     """A session for one database. Paths are relative to it. Errors begin with `label`, such as "at the edge".
 
     `view` or `step` must come first. No call is repeated after an unknown outcome: the sender starts anew instead.
@@ -66,7 +62,7 @@ class PipeClient(Session):
         super().__init__(
             nodes, user, password, timeout_ms=TIMEOUT_MS, time_zone="UTC", dialect="current", direct=True, **options
         )
-        self._account.configuration = {STRONG_READS: "true"}
+        self.set_login_options(has_strong_reads=True)
         self.label = label
         self.pace = pace
         self.database = Database(path, b"")
@@ -82,7 +78,7 @@ class PipeClient(Session):
 
     @property
     def is_connected(self) -> bool:
-        return self._logins.failover_for().connection is not None
+        return self.default_route.connection is not None
 
     @property
     def precision(self) -> Precision:
@@ -155,7 +151,7 @@ class PipeClient(Session):
 
     def by_leader(self, rows: DeviceRows) -> Iterator[tuple[Route, DeviceRows]]:
         """Divide rows among the leaders of their devices, so that no node has to forward them."""
-        (routes,) = self._logins.failovers_for([[self.database.path + device for device in rows.devices]])
+        routes = self.routes_of([self.database.path + device for device in rows.devices])
         for route in dict.fromkeys(routes):
             yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))
 
@@ -187,7 +183,7 @@ class PipeClient(Session):
 
     def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> bytes:
         """A repeatable call of `Failover` would give up a count after 5 s, and start more copies of it."""
-        failover = route or self._logins.failover_for()
+        failover = route or self.default_route
         for _ in range(_REPETITIONS if self.only_reads else 0):
             with suppress(OutcomeUnknown):  # The last attempt raises it.
                 return self._ask_once(failover, method, arguments)

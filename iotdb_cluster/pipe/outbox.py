@@ -5,9 +5,10 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from iotdb_cluster.client.internal_session import Route
 from iotdb_cluster.columns.blocks import DeviceRows, joined
 from iotdb_cluster.payloads.packed_rows import CELLS_MAX, pack_rows
-from iotdb_cluster.pipe.client import PipeClient, Route
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.types.pipes import Removal
 from iotdb_cluster.types.sizes import CALL_BYTES, MIB
 

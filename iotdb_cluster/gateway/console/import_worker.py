@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.client.cluster_secrets import tls_flags
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
@@ -31,12 +32,12 @@ KILL_FIRST = "1000"
 PROGRESS_S = 0.1
 
 
-class _UserSession(Session):
-    def __init__(self, task: ImportTask) -> None:
-        super().__init__(
-            task.nodes, task.user, task.password, timeout_ms=task.timeout_ms, time_zone=task.time_zone, dialect="2020"
-        )
-        self._account.configuration = task.configuration
+def _session_of(task: ImportTask) -> Session:
+    session = InternalSession(
+        task.nodes, task.user, task.password, timeout_ms=task.timeout_ms, time_zone=task.time_zone, dialect="2020"
+    )
+    session.set_login_options(forwarded=task.configuration)
+    return session
 
 
 class _ProgressPrinter:
@@ -88,7 +89,7 @@ def _outcome_of(task: ImportTask) -> Event:
     report = _ProgressPrinter().report
     try:
         with (
-            _UserSession(task) as session,
+            _session_of(task) as session,
             open_import(
                 {task.name: Path(task.path)},
                 ImportOptions.from_json(task.options),

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from iotdb_cluster.client.cluster_secrets import tls_for
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings
@@ -27,17 +28,9 @@ _NO_VARIABLES = (ARROW_OPTION, *forwarded_for("", ""), "client_encoding")
 _NAMES_SHOWN = 10
 
 
-class _NodeSession(Session):
-    def log_in_for(self, client: str, key: str, node: NodeAddress) -> None:
-        tls = tls_for((node.name, node.port))
-        self._account.tls = tls and replace(tls, host=node.name)
-        self._account.configuration = forwarded_for(client, key) if key else {}
-        self.open()
-
-
 def open_node_session(request: LoginRequest, client: str, key: str, node: NodeAddress, settings: Settings) -> Session:
     """Log in at the node, which throttles wrong passwords by the address of the `client`. Raises `PgError`."""
-    session = _NodeSession(
+    session = InternalSession(
         [(ip, node.port) for ip in node.ips],
         request.user,
         request.password,
@@ -47,7 +40,11 @@ def open_node_session(request: LoginRequest, client: str, key: str, node: NodeAd
     )
     try:
         # The node's gateway has the key, too, and names its own client.
-        session.log_in_for(forwarded_address(request.options, key) or client, key, node)
+        address = forwarded_address(request.options, key) or client
+        session.set_login_options(forwarded=forwarded_for(address, key) if key else {})
+        tls = tls_for((node.name, node.port))
+        session.set_tls(tls and replace(tls, host=node.name))
+        session.open()
     except ClusterError as error:
         session.drop()
         raise pg_error_of(error) from error

@@ -1,0 +1,84 @@
+"""The session of the product's own clients: the gateway, the PostgreSQL port, the MQTT subscriber and pipes."""
+
+from collections.abc import Mapping, Sequence
+from types import MappingProxyType
+
+import structlog
+
+from iotdb_cluster.client.failover import Failover
+from iotdb_cluster.client.logins import Login
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.devices import STRONG_READS
+from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
+
+log = structlog.get_logger()
+
+Route = Failover[Login]
+"""The connection to a node. If that node cannot be reached, it leads to one of the session's other nodes."""
+
+_NOT_FORWARDED: Mapping[str, str] = MappingProxyType({})
+
+
+class InternalSession(Session):
+    """A session with the login options and calls that users' programs do not get.
+
+    Each public method of `Session` must keep working in all later releases. So a new internal call belongs here.
+    """
+
+    _forwarded = _NOT_FORWARDED
+
+    # -- login ---------------------------------------------------------------------------------------------------------
+
+    def set_login_options(
+        self,
+        *,
+        forwarded: Mapping[str, str] = _NOT_FORWARDED,
+        reports_refusals: bool = False,
+        has_strong_reads: bool = False,
+    ) -> None:
+        """Replace the options of all later logins.
+
+        - `forwarded` names the client for which this session acts, as `forwarded_for` returns it.
+        - With `reports_refusals`, the node lists no refused write by itself, and the caller uses `report_refusal`.
+        - With `has_strong_reads`, the node's default level of consistency does not apply.
+        """
+        configuration = dict(forwarded)
+        if reports_refusals:
+            configuration[REPORTS_REFUSALS] = "true"
+        if has_strong_reads:
+            configuration[STRONG_READS] = "true"
+        self._forwarded = forwarded
+        self._account.configuration = configuration
+
+    def set_tls(self, tls: Tls | None) -> None:
+        """Replace the TLS settings of all later logins."""
+        self._account.tls = tls
+
+    # -- routes --------------------------------------------------------------------------------------------------------
+
+    def write_to_leaders(self, *, is_wanted: bool) -> None:
+        """Turn the option `direct` of the session on or off."""
+        self._logins.is_direct = is_wanted
+
+    @property
+    def default_route(self) -> Route:
+        """The route of the calls that concern no device."""
+        return self._logins.failover_for()
+
+    def routes_of(self, devices: Sequence[str]) -> Sequence[Route]:
+        """The route of each device. With `direct`, it leads to the leader of the device's data group."""
+        (routes,) = self._logins.failovers_for([devices])
+        return routes
+
+    # -- calls ---------------------------------------------------------------------------------------------------------
+
+    def report_refusal(self, causes: Sequence[str]) -> None:
+        """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""
+        shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
+        try:
+            self._call("reportRefusal", lambda at: (at, shown, dict(self._forwarded)), check_answer=lambda answer: None)
+        except RequestError as error:
+            # Nodes before 0.4.0 lack this method.
+            log.debug("refusal_not_reported", reason=error.message)
