@@ -6,7 +6,7 @@ import signal
 import threading
 from contextlib import closing
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import urlsplit
 
 import typer
@@ -15,6 +15,10 @@ from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, Zo
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.paths import ROOT, check_device, stored_path
 from iotdb_cluster.types.time_zones import zone_of
+
+if TYPE_CHECKING:
+    from iotdb_cluster.mqtt.broker import BrokerSettings
+    from iotdb_cluster.mqtt.mapping import Mapping
 
 USER_VARIABLE, PASSWORD_VARIABLE = "IOTDB_BROKER_USER", "IOTDB_BROKER_PASSWORD"
 PORTS = {"mqtt": 1883, "mqtts": 8883}
@@ -80,30 +84,16 @@ def mqtt(
     iotdb-cluster mqtt mqtt://127.0.0.1:1883 --topic 'hall/#' --prefix root.plant --dry-run
     """
     # These take most of a second, which other commands need not wait for.
-    from iotdb_cluster.cli.target import client_nodes
-    from iotdb_cluster.client.jobs import JobReporter
-    from iotdb_cluster.mqtt.broker import PROTOCOLS, Broker, BrokerSettings
-    from iotdb_cluster.mqtt.dry_run import printing_sink
+    from iotdb_cluster.mqtt.broker import BrokerSettings
     from iotdb_cluster.mqtt.mapping import Mapping
-    from iotdb_cluster.mqtt.session import SubscriberSession
-    from iotdb_cluster.mqtt.sinks import ClusterSink
-    from iotdb_cluster.mqtt.subscriber import Subscriber
-    from iotdb_cluster.mqtt.times import check_time_format
-    from iotdb_cluster.mqtt.topics import Template, check_filter, without_share
-    from iotdb_cluster.node.logging import set_up_logging
-    from iotdb_cluster.settings import Settings
+    from iotdb_cluster.mqtt.topics import Template, without_share
 
     host, port, has_tls = _parse_broker(broker)
     if not has_tls and (broker_ca_file or broker_cert_file or broker_key_file):
         raise CommandRefused(f"{broker}: has no TLS, so it takes no certificates; write mqtts:// for TLS")
-    if broker_protocol not in PROTOCOLS:
-        raise CommandRefused(f"--broker-protocol {broker_protocol!r}: choose {' or '.join(PROTOCOLS)}")
-    for each in topic:
-        check_filter(each)
-    for each in skip_topic or ():
-        check_filter(each, "--skip-topic")
-    check_time_format(time_format)
-    if (path := stored_path(prefix)) != ROOT:
+    _check_options(broker_protocol, topic, skip_topic or [], time_format)
+    path = stored_path(prefix)
+    if path != ROOT:
         check_device(path)
     mapping = Mapping(
         path,
@@ -135,6 +125,43 @@ def mqtt(
         cert_file=broker_cert_file,
         key_file=broker_key_file,
     )
+    _subscribe(settings, mapping, node, user, password, job_name=client_id, is_dry_run=dry_run)
+
+
+def _check_options(broker_protocol: str, topics: list[str], skipped_topics: list[str], time_format: str) -> None:
+    from iotdb_cluster.mqtt.broker import PROTOCOLS
+    from iotdb_cluster.mqtt.times import check_time_format
+    from iotdb_cluster.mqtt.topics import check_filter
+
+    if broker_protocol not in PROTOCOLS:
+        raise CommandRefused(f"--broker-protocol {broker_protocol!r}: choose {' or '.join(PROTOCOLS)}")
+    for topic in topics:
+        check_filter(topic)
+    for topic in skipped_topics:
+        check_filter(topic, "--skip-topic")
+    check_time_format(time_format)
+
+
+def _subscribe(
+    settings: "BrokerSettings",
+    mapping: "Mapping",
+    node: NodeOption,
+    user: str,
+    password: str,
+    *,
+    job_name: str,
+    is_dry_run: bool,
+) -> None:
+    """Write or print the broker's messages until a signal comes."""
+    from iotdb_cluster.cli.target import client_nodes
+    from iotdb_cluster.client.jobs import JobReporter
+    from iotdb_cluster.mqtt.broker import Broker
+    from iotdb_cluster.mqtt.dry_run import printing_sink
+    from iotdb_cluster.mqtt.session import SubscriberSession
+    from iotdb_cluster.mqtt.sinks import ClusterSink
+    from iotdb_cluster.mqtt.subscriber import Subscriber
+    from iotdb_cluster.node.logging import set_up_logging
+    from iotdb_cluster.settings import Settings
 
     set_up_logging(Settings(log_file=""))
     stop = threading.Event()
@@ -145,13 +172,13 @@ def mqtt(
     def new_session() -> SubscriberSession:
         return SubscriberSession(client_nodes(node), user, password, timeout_ms=WRITE_TIMEOUT_MS, dialect="2020")
 
-    if dry_run:
+    if is_dry_run:
         Subscriber(Broker(settings), mapping, printing_sink(new_session, mapping, say), stop.is_set).run()
         return
     with closing(new_session()) as session:
         # A run without a name is often a trial, which nobody should miss afterwards.
-        job = JobReporter(session, "mqtt", client_id) if client_id else None
-        Subscriber(Broker(settings), mapping, ClusterSink(session, path), stop.is_set, job).run()
+        job = JobReporter(session, "mqtt", job_name) if job_name else None
+        Subscriber(Broker(settings), mapping, ClusterSink(session, mapping.prefix), stop.is_set, job).run()
 
 
 def _parse_broker(text: str) -> tuple[str, int, bool]:
