@@ -110,11 +110,13 @@ class ControlLoop:
         if meta is None or meta.state.roster is None or not meta.is_up_to_date:
             return
         roster = meta.state.roster
-        if self._has_settled_meta_members(meta, roster, now_ms):
+        is_settled = self._advance_meta_membership(meta, roster, now_ms)
+        if is_settled:
             raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms))
             self._moves.check_meta_group(meta, roster, now_ms)
         for member in self._groups:
-            if self._has_settled_members(member, roster, now_ms):
+            is_settled = self._advance_group_membership(member, roster, now_ms)
+            if is_settled:
                 self._leadership.check_group(member, now_ms)
             self._moves.check_data_group(meta, member, now_ms)
         self._reports.send()
@@ -125,7 +127,7 @@ class ControlLoop:
 
     # -- members -----------------------------------------------------------------------------------------------------
 
-    def _has_settled_meta_members(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> bool:
+    def _advance_meta_membership(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> bool:
         """Propose the next membership of the meta group. True if this node leads it and no change is due.
 
         The first password comes before them: a node that is added later has it before it serves clients. The format
@@ -145,7 +147,7 @@ class ControlLoop:
             _change_membership(meta, due)
         return due is None
 
-    def _has_settled_members(self, member: DataGroupMember, roster: Roster, now_ms: int) -> bool:
+    def _advance_group_membership(self, member: DataGroupMember, roster: Roster, now_ms: int) -> bool:
         """Propose or report the next membership of a data group. True if this node leads it and no change is due."""
         membership = _changeable(member.raft)
         header = NodeId(member.group)

@@ -99,7 +99,11 @@ class NodeChanges:
         return best_range(ring, zone_of(new.zone, new.node.ip), roster.table.replica_num, arrival.predecessor(roster))
 
     async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
-        """Remove the node at an address; returns the interface's answer. Raises why the node can't be removed now."""
+        """Remove the node at an address; returns the interface's answer. Raises why the node can't be removed now.
+
+        This only logs the intent. The control loops of the leaders then carry it out
+        (docs/internals/architecture.md, "The life of a removal").
+        """
         deadline = self._deadline()
         target: Node | None = None
         is_entered = is_current = False
