@@ -1,21 +1,8 @@
 """A time-series database cluster behind the Thrift interface of Apache IoTDB's first Raft cluster module.
 
-The packages run in these processes (docs/internals/architecture.md, "Which packages run where"):
-
-    a node      Thrift      wire  payloads  rpc  services
-                requests    requests  sql  query
-                consensus   raft  replication  metagroup  datagroup  partition  controllers  transfer
-                storage     logstore  timeseries  columns
-                assembly    node
-    its clients             client  gateway  standard_sql  mqtt  line_protocol  import_export  backup  cli  demo
-                            examples
-    shared                  types  errors  settings
-
-Each service of `cluster.thrift` has a handler in `services/peers`, and a member that keeps the state behind it:
-
-    RaftService     raft.RaftService    replication.raft_member.RaftMember
-    TSMetaService   meta.MetaService    metagroup.member.MetaGroupMember
-    TSDataService   data.DataService    datagroup.member.DataGroupMember
+The handlers of `cluster.thrift` are in `services/peers`. `metagroup.member.MetaGroupMember` and
+`datagroup.member.DataGroupMember` keep the state behind them (docs/thrift.md, "From a service to the code").
+For a map of all packages, see docs/internals/architecture.md, "Which packages run where".
 
 `iotdb_cluster.connect` and its neighbours are PEP 249; `iotdb_cluster.Session` is what that is made of. They are loaded
 when they are asked for: a node, which imports this package, too, has no use for them.
