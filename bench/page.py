@@ -1,10 +1,12 @@
 """Writes the figures in `bench/results/` into the marked tables of `docs/performance.md`.
 
 The page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
+No table gets a column for an earlier release.
 """
 
 import json
 import re
+from decimal import Decimal
 from pathlib import Path
 
 from bench.run import Result
@@ -12,6 +14,8 @@ from bench.run import Result
 RESULTS = Path(__file__).parent / "results"
 PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
 MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n)(?P<table>.*?)(?=<!-- end -->)", re.DOTALL)
+EARLIER_RELEASE = re.compile(r"\d+ nodes? of .+")
+"""The name of an `EarlierRelease`, such as "1 node of 0.4.0"."""
 
 
 def record(workload: str, result: Result, *, is_partial: bool) -> None:
@@ -38,11 +42,16 @@ def as_page() -> str:
 
 def _shown_in(table: str, result: Result) -> Result:
     """The part of a result that has a row and a column in a table. Exits if it lacks one of them."""
-    if not table.strip():
-        return result
-    head, _, *rows = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.strip().splitlines())
-    systems, cases, figures = head[1:], [row[0] for row in rows], result["figures"]
-    measured = {system for row in figures.values() for system in row}
+    figures = result["figures"]
+    measured = _systems_of(result)
+    if table.strip():
+        lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in table.strip().splitlines()]
+        columns = lines[0][1:]
+        cases = [line[0] for line in lines[2:]]
+    else:
+        columns = measured
+        cases = list(figures)
+    systems = [column for column in columns if not EARLIER_RELEASE.fullmatch(column)]
     missing = [case for case in cases if case not in figures] + [each for each in systems if each not in measured]
     if missing:
         raise SystemExit(
@@ -55,8 +64,9 @@ def _shown_in(table: str, result: Result) -> Result:
 
 def as_table(result: Result) -> str:
     """A Markdown table with a row for each case and a column for each system."""
-    about, figures = result["about"], result["figures"]
-    systems = list(dict.fromkeys(system for row in figures.values() for system in row))
+    about = result["about"]
+    figures = result["figures"]
+    systems = _systems_of(result)
     caption = f"{about['version']}, {about['measured_at'][:10]}, {about['cores']} cores"
     if result["scale"] != 1:
         caption += f", `--scale {result['scale']}`"
@@ -67,7 +77,15 @@ def as_table(result: Result) -> str:
     return "\n".join(lines) + "\n\n"
 
 
+def _systems_of(result: Result) -> list[str]:
+    return list(dict.fromkeys(system for row in result["figures"].values() for system in row))
+
+
 def _cell(value: float | None) -> str:
+    """A figure with two significant digits. Runs differ too much for a third."""
     if value is None:
         return "refused"
-    return f"{value:,.0f}" if value >= 100 else f"{value:g}"
+    if value == 0:
+        return "0"
+    rounded = Decimal(f"{value:.1e}")
+    return f"{rounded:,f}"

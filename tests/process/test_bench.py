@@ -1,5 +1,6 @@
 """The benchmarks run, and notice a wrong answer."""
 
+import json
 import subprocess
 import sys
 
@@ -32,7 +33,7 @@ def small_page(tmp_path, monkeypatch):
 def test_the_page_keeps_its_choice_of_rows_and_columns(small_page):
     figures = {"hidden": {"ours": 2}, "shown": {"ours": 3, "theirs": 4}}
     page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
-    table = "| 9.0, 2030-01-02, 2 cores | ours |\n|---|--:|\n| shown | 3 |\n"
+    table = "| 9.0, 2030-01-02, 2 cores | ours |\n|---|--:|\n| shown | 3.0 |\n"
     assert f"<!-- bench some -->\n{table}\n<!-- end -->\n" == small_page.read_text()
 
 
@@ -42,6 +43,43 @@ def test_a_run_without_a_row_or_column_of_the_page_is_not_recorded(small_page, f
     with pytest.raises(SystemExit, match=f"has no figure for '{missing}'"):
         page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
     assert (before, [small_page]) == (small_page.read_text(), list(small_page.parent.iterdir()))
+
+
+@pytest.mark.parametrize("table", ["", "| old | 1 node | 1 node of 0.4.0 |\n|---|--:|--:|\n| shown | 1 | 2 |\n"])
+def test_the_page_has_no_column_for_an_earlier_release(small_page, table):
+    small_page.write_text(f"<!-- bench some -->\n{table}<!-- end -->\n")
+    figures = {"shown": {"1 node": 30, "1 node of 0.4.0": 40, "3 nodes of 0.3.2": 50}}
+    page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
+    expected = "| 9.0, 2030-01-02, 2 cores | 1 node |\n|---|--:|\n| shown | 30 |\n"
+    assert f"<!-- bench some -->\n{expected}\n<!-- end -->\n" == small_page.read_text()
+
+
+def test_the_results_and_the_terminal_keep_what_the_page_leaves_out(small_page):
+    figures = {"shown": {"ours": 123, "1 node of 0.4.0": 456}, "hidden": {"ours": 789}}
+    result = {"about": ABOUT, "scale": 1, "figures": figures}
+    page.record("some", result, is_partial=False)
+    assert figures == json.loads((page.RESULTS / "some.json").read_text())["figures"]
+    assert ["| shown | 120 | 460 |", "| hidden | 790 |  |"] == page.as_table(result).strip().splitlines()[2:]
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        (1_120_000.0, "1,100,000"),
+        (629.0, "630"),
+        (99.7, "100"),
+        (9.96, "10"),
+        (4.02, "4.0"),
+        (0.496, "0.50"),
+        (0.0000234, "0.000023"),
+        (-0.527, "-0.53"),
+        (0.0, "0"),
+        (None, "refused"),
+    ],
+)
+def test_a_figure_has_two_significant_digits(value, expected):
+    table = page.as_table({"about": ABOUT, "scale": 1, "figures": {"case": {"ours": value}}})
+    assert f"| case | {expected} |" == table.splitlines()[2]
 
 
 @pytest.mark.process
