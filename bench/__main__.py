@@ -15,6 +15,12 @@ from bench.systems import BESIDE, system_of
 from bench.systems.cluster import Cluster
 from bench.workloads import WORKLOADS
 
+IOTDB_ADVICE = """\
+beside Apache IoTDB:
+  Run a workload twice, and use the second run: IoTDB needs a minute to warm up.
+  Restart IoTDB with empty data before the next workload. With the databases of
+  many runs, it cannot allocate a region for a new one."""
+
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run each workload on empty servers, and print its table."""
@@ -41,7 +47,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m bench",
         description=__doc__,
-        epilog="\n".join(["workloads:", *workloads, "", "systems:", *systems]),
+        epilog="\n".join(["workloads:", *workloads, "", "systems:", *systems, "", IOTDB_ADVICE]),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("workloads", nargs="+", choices=WORKLOADS, metavar="WORKLOAD")

@@ -170,7 +170,7 @@ def _live(run: Run, sites: _Sites) -> None:
     run.add("bytes a point, live, a row each second", sites.edge, fast.bytes_a_point)
     run.add("bytes a point, live, a row every 10 s", sites.edge, slow.bytes_a_point)
     run.add("greatest lag beyond the interval on a good link, s", sites.edge, fast.lag_s - INTERVAL_S)
-    run.add("the same at 64 kbit/s and a round trip of 2 s", sites.edge, narrow.lag_s - INTERVAL_S)
+    run.add("greatest lag beyond the interval on a slow link, s", sites.edge, narrow.lag_s - INTERVAL_S)
 
 
 class _Followed(NamedTuple):
@@ -238,7 +238,7 @@ def _write_rate(run: Run, sites: _Sites) -> None:
     sites.verify("piped")
     by_time, by_cpu = (statistics.median(column) for column in zip(*ratios, strict=True))
     run.add("write rate with a pipe against one without", edge, by_time)
-    run.add("the same, by the CPU time of the edge", edge, by_cpu)
+    run.add("rows a CPU second at the edge, as a share of the rate without a pipe", edge, by_cpu)
 
 
 def _wait_until_delivered(edge: Cluster, name: str) -> None:
