@@ -9,6 +9,7 @@ import pytest
 
 from bench import page
 from bench.answers import check
+from bench.summary import Headline
 from tests.project.pages import PROJECT
 
 
@@ -80,6 +81,54 @@ def test_the_results_and_the_terminal_keep_what_the_page_leaves_out(small_page):
 def test_a_figure_has_two_significant_digits(value, expected):
     table = page.as_table({"about": ABOUT, "scale": 1, "figures": {"case": {"ours": value}}})
     assert f"| case | {expected} |" == table.splitlines()[2]
+
+
+HEADLINE = Headline("[Writes](#writes)", "some", "shown", "ours", "rows/s", "one client")
+
+
+@pytest.fixture
+def summarized_page(small_page, monkeypatch):
+    monkeypatch.setattr(page, "HEADLINES", [HEADLINE])
+    small_page.write_text("<!-- summary -->\nstale\n<!-- end -->\n" + small_page.read_text())
+    return small_page
+
+
+@pytest.mark.parametrize(
+    ("value", "scale", "expected"),
+    [
+        (1_230, 1, "1,200 rows/s | ours, one client"),
+        (1_230, 0.1, "1,200 rows/s | ours, one client; measured with `--scale 0.1`"),
+        (None, 1, "refused | ours, one client"),
+    ],
+)
+def test_a_recorded_run_updates_the_summary(summarized_page, value, scale, expected):
+    page.record("some", {"about": ABOUT, "scale": scale, "figures": {"shown": {"ours": value}}}, is_partial=False)
+    assert [f"| [Writes](#writes) | {expected} |", "", "<!-- end -->"] == summarized_page.read_text().splitlines()[3:6]
+
+
+@pytest.mark.parametrize("change", [{"case": "hidden"}, {"system": "theirs"}, {"workload": "other"}])
+def test_the_summary_repeats_only_figures_that_the_page_shows(summarized_page, monkeypatch, change):
+    figures = {"hidden": {"ours": 2}, "shown": {"ours": 3, "theirs": 4}}
+    page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
+    monkeypatch.setattr(page, "HEADLINES", [HEADLINE._replace(**change)])
+    with pytest.raises(SystemExit, match="which the summary repeats"):
+        page.as_page()
+
+
+def test_an_empty_summary_is_filled_and_the_rest_of_the_page_stays(summarized_page):
+    page.record("some", {"about": ABOUT, "scale": 1, "figures": {"shown": {"ours": 3}}}, is_partial=False)
+    expected = summarized_page.read_text()
+    summarized_page.write_text("<!-- summary -->\n" + expected[expected.index("<!-- end -->") :])
+    assert expected == page.as_page()
+
+
+def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
+    before = summarized_page.read_text()
+    figures = {"hidden": {"ours": 2}, "shown": {"theirs": 4}}
+    with pytest.raises(SystemExit, match="has no figure for 'shown' on ours"):
+        page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
+    assert before == summarized_page.read_text()
+    assert [summarized_page] == list(page.RESULTS.iterdir())
 
 
 @pytest.mark.process
