@@ -266,7 +266,10 @@ def replace(
 
 
 def rejoin(conf: ConfOption = CONFIGURED, timeout_s: TimeoutOption = 3_600.0) -> None:
-    """Replace a node whose data directory is damaged.
+    """Join as a new node: after damage, a rollback, or for a zone.
+
+    Use it if the data directory is damaged or is an old copy, such as a VM snapshot, or if `status` asks you to move
+    the node for its zone. The new node copies its data from the others, and replaces the old one.
 
     The old content is kept in the subdirectory left-IDENTIFIER.
     """

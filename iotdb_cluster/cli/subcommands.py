@@ -70,7 +70,9 @@ SUBCOMMANDS = {
     "replace": Subcommand(
         Kind.LOCAL, "node_commands:replace", "Add a new node in the background, then remove an old one."
     ),
-    "rejoin": Subcommand(Kind.LOCAL, "node_commands:rejoin", "Replace a node whose data directory is damaged."),
+    "rejoin": Subcommand(
+        Kind.LOCAL, "node_commands:rejoin", "Join as a new node: after damage, a rollback, or for a zone."
+    ),
     "check": Subcommand(Kind.LOCAL, "node_commands:check", "Look for damage in a data directory."),
     "gateway": Subcommand(Kind.PROGRAM, "node_commands:gateway", "Run an HTTP gateway for a running cluster."),
 }

@@ -21,7 +21,7 @@ def example(tag):
 
 def test_each_example_has_a_test():
     tags = {block.options[-1] for block in blocks_in(PAGE.read_text()) if block.language != "text"}
-    assert {"first", "proof", "centre", "station", "stations", "standby", "over", "rescue", "back"} == tags
+    assert {"first", "proof", "mend", "centre", "station", "stations", "standby", "over", "rescue", "back"} == tags
 
 
 def test_a_pipe_sends_the_history_and_verify_names_what_is_missing(tmp_path):
@@ -36,6 +36,22 @@ def test_a_pipe_sends_the_history_and_verify_names_what_is_missing(tmp_path):
         assert [["STOPPED"]] * 2 == [[row["State"] for row in each.rows("SHOW PIPES")] for each in (edge, centre)]
         centre.delete("press.bar", EIGHT, EIGHT + 2_000)
         assert missing_line(example("proof").expected, Command(tmp_path, typed("proof")).ends_with(1)) is None
+
+
+def test_the_recipe_for_differing_sides_adds_missing_points_and_overwrites_nothing(tmp_path):
+    with site(tmp_path / "edge", SOURCE) as edge, site(tmp_path / "centre", TARGET) as centre:
+        recipe = example("mend").code.replace("EDGE:6667", edge.nodes).replace("CENTRE:6667", centre.nodes)
+        drop, send = recipe.splitlines()
+        edge.put("press.bar", [1_000, 2_000, 3_000])
+        edge.put("pump.rpm", [1_000])
+        Command(tmp_path, send).ends_with(0)
+        centre.delete("press.bar", 1_000, 1_000)
+        centre.execute(f"DELETE TIMESERIES {TARGET}.pump.rpm")
+        centre.put("press.bar", [3_000, 4_000], 2.5)
+
+        Command(tmp_path, drop).ends_with(0)
+        assert "SHOW PIPE LOSSES" in Command(tmp_path, send).ends_with(1)
+        assert edge.content() | {("press.bar", 3_000): 2.5, ("press.bar", 4_000): 2.5} == centre.content()
 
 
 @pytest.mark.long

@@ -27,8 +27,8 @@ from tests.project.pages import PROJECT
 
 MEANINGS = {
     "STILL_EXECUTING_STATUS": (
-        "Another change is running: of nodes, of the groups of a database, or of continuous queries. "
-        "Nothing was done; retry."
+        "The database is being restored, or another change is running: of nodes, of the groups of a database, "
+        "of continuous queries or of a pipe. Nothing was done; retry."
     ),
     "INVALID_HANDLE_STATUS": None,
     "PATH_ALREADY_EXIST_ERROR": "The path exists (current: also 501, 503, 505, 529).",
