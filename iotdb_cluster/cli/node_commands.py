@@ -346,9 +346,10 @@ def gateway(context: typer.Context) -> None:
 def examples(
     directory: Annotated[Path, typer.Argument(metavar="DIR", help="Where to write.")] = Path("examples"),
 ) -> None:
-    """Write sample data, Grafana dashboards and alert rules.
+    """Write sample data, dashboards, alert rules and a script.
 
-    Existing files are kept.
+    The dashboards are for Grafana, and the rules for Prometheus. The script copies the schema of an Apache IoTDB
+    (docs/moving-from-iotdb.md). Existing files are kept.
     """
     directory.mkdir(parents=True, exist_ok=True)
     for file in sorted(EXAMPLES.glob("[!_]*")):

@@ -33,7 +33,7 @@ class Subcommand(NamedTuple):
 SUBCOMMANDS = {
     "demo": Subcommand(Kind.PROGRAM, "node_commands:demo", "Load sample data, kill, add and remove nodes, and verify."),
     "examples": Subcommand(
-        Kind.LOCAL, "node_commands:examples", "Write sample data, Grafana dashboards and alert rules."
+        Kind.LOCAL, "node_commands:examples", "Write sample data, dashboards, alert rules and a script."
     ),
     "init": Subcommand(Kind.LOCAL, "node_commands:init", "Write the configuration for one machine or several."),
     "install": Subcommand(Kind.LOCAL, "node_commands:install", "Install a node as a systemd service of this machine."),

@@ -1,4 +1,4 @@
-"""Files that users take from the package: sample data, Grafana dashboards and alert rules."""
+"""Files that users take from the package: sample data, Grafana dashboards, alert rules and a script."""
 
 from pathlib import Path
 

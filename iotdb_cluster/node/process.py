@@ -292,7 +292,7 @@ class NodeProcess:
 
 
 def run_node(settings: Settings, ready: Callable[[], None] | None = None, **options: Any) -> int:
-    """Run a node until it ends; returns its exit status (docs/operate.md). Raises `StartRefused` or a `Fault`.
+    """Run a node until it ends; returns its exit status (docs/deploy.md). Raises `StartRefused` or a `Fault`.
 
     `options` are those of `NodeProcess`.
     """

@@ -109,6 +109,7 @@ def test_examples_keeps_files_that_were_edited(tmp_path):
     run("examples")
     names = {file.name for file in (tmp_path / "examples").iterdir()}
     assert {"sand_point.csv", "grafana-weather.json", "grafana-cluster.json", "alerts.yml", "README.md"} <= names
+    assert {"iotdb_schema.py"} == {name for name in names if name.endswith(".py")}
     (tmp_path / "examples" / "alerts.yml").write_text("mine")
     assert "kept examples/alerts.yml" in run("examples")
     assert "mine" == (tmp_path / "examples" / "alerts.yml").read_text()

@@ -53,7 +53,7 @@ def certificate(days):
 
 
 def test_the_manual_lists_every_kind_with_its_severity():
-    rows = re.findall(r"(?m)^\| `(\w+)` \| (fault|warning) \|", (PROJECT / "docs" / "operate.md").read_text())
+    rows = re.findall(r"(?m)^\| `(\w+)` \| (fault|warning) \|", (PROJECT / "docs" / "problems.md").read_text())
     assert [(check.kind, check.severity) for check in CHECKS] == rows
 
 

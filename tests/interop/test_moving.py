@@ -1,13 +1,14 @@
-"""The script of "Moving from IoTDB" in docs/compatibility.md copies a schema. One of our nodes stands in for IoTDB."""
+"""The script of docs/moving-from-iotdb.md copies a schema. One of our nodes stands in for IoTDB."""
 
-import subprocess
+import shlex
 
 import pytest
 
 from iotdb_cluster.client.session import Session
 from tests.interop.current_clients import CLIENTS
 from tests.nodes.rig import one_node
-from tests.project.pages import FENCED, PROJECT, Reader
+from tests.project.pages import PROJECT, Reader
+from tests.project.tagged_examples import tagged_examples
 
 pytestmark = pytest.mark.process
 
@@ -44,19 +45,19 @@ def lists_of(node):
         return {statement: sorted(session.query(statement), key=str) for statement in LISTS}
 
 
-def test_the_script_of_the_manual_carries_series_tags_ttls_and_users(tmp_path):
-    page = (PROJECT / "docs" / "compatibility.md").read_text()
-    (script,) = [code for language, _, code, _ in FENCED.findall(page) if language == "python"]
+def test_the_shipped_script_carries_series_tags_ttls_and_users(tmp_path):
+    (recipe,) = tagged_examples(PROJECT / "docs" / "moving-from-iotdb.md", "schema")
     python, _ = CLIENTS["Python 2.0.11"].install()
     with one_node(tmp_path / "old") as old, one_node(tmp_path / "new") as new:
         with Session([old.client_address], dialect="current") as session:
             session.execute_batch(SETUP)
 
-        with (tmp_path / "schema.sql").open("wb") as file:
-            login = [*map(str, old.client_address), "root", "root"]
-            subprocess.run([python, "-c", script, *login], stdout=file, check=True, timeout=120)
-        host, port = new.client_address
-        Reader(tmp_path, {}, {}).shell(f"iotdb-cluster sql --node {host}:{port} --dialect current < schema.sql")
+        actual = {
+            "OLD_HOST 6667 root PASSWORD": "{} {} root root".format(*old.client_address),
+            "NEW_HOST:6667": "{}:{}".format(*new.client_address),
+            "iotdb-client/bin/python": shlex.quote(str(python)),
+        }
+        Reader(tmp_path, actual, {}).run(recipe)
 
         before = lists_of(old)
         assert 7 == len(before["SHOW TIMESERIES"])

@@ -108,7 +108,7 @@ def set_up_pipe(first, server):
     )
     first.receive(server.root / "etc/iotdb-cluster/tls/ca.pem", to="centre-ca.pem")
     first.words["centre.example"] = server.address
-    first.follow("deploy.md", "A pipe as a service")
+    first.follow("pipes.md", "A pipe as a service")
 
 
 def crash_and_boot(nodes):

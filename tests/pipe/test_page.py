@@ -7,6 +7,7 @@ from tests.nodes.rig import IP
 from tests.pipe.rig import EIGHT, SOURCE, TARGET, Command, sending, site
 from tests.process.conftest import wait_for
 from tests.project.pages import PROJECT, blocks_in, missing_line
+from tests.project.plant import recipe
 from tests.project.tagged_examples import tagged_examples
 
 pytestmark = pytest.mark.process
@@ -20,7 +21,10 @@ def example(tag):
 
 
 def test_each_example_has_a_test():
-    tags = {block.options[-1] for block in blocks_in(PAGE.read_text()) if block.language != "text"}
+    """tests/package/test_plant.py follows the recipe for the service."""
+    service = recipe(PAGE.name, "A pipe as a service")
+    blocks = [block for block in blocks_in(PAGE.read_text()) if block not in service]
+    tags = {block.options[-1] for block in blocks if block.language != "text"}
     assert {"first", "proof", "mend", "centre", "station", "stations", "standby", "over", "rescue", "back"} == tags
 
 
@@ -40,8 +44,8 @@ def test_a_pipe_sends_the_history_and_verify_names_what_is_missing(tmp_path):
 
 def test_the_recipe_for_differing_sides_adds_missing_points_and_overwrites_nothing(tmp_path):
     with site(tmp_path / "edge", SOURCE) as edge, site(tmp_path / "centre", TARGET) as centre:
-        recipe = example("mend").code.replace("EDGE:6667", edge.nodes).replace("CENTRE:6667", centre.nodes)
-        drop, send = recipe.splitlines()
+        commands = example("mend").code.replace("EDGE:6667", edge.nodes).replace("CENTRE:6667", centre.nodes)
+        drop, send = commands.splitlines()
         edge.put("press.bar", [1_000, 2_000, 3_000])
         edge.put("pump.rpm", [1_000])
         Command(tmp_path, send).ends_with(0)

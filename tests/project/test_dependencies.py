@@ -32,7 +32,9 @@ def lower_bound(requirement: Requirement) -> str | None:
 
 def imported_libraries() -> set[str]:
     statement = re.compile(r"(?m)^ *(?:import (\w+)[\w.]*(?: as \w+)?$|from (\w+)[\w.]* import )")
-    texts = (file.read_text() for file in (PROJECT / "iotdb_cluster").rglob("*.py"))
+    # Users run this script in an environment of its own, with IoTDB's client. The product never imports it.
+    script = PROJECT / "iotdb_cluster" / "examples" / "iotdb_schema.py"
+    texts = (file.read_text() for file in (PROJECT / "iotdb_cluster").rglob("*.py") if file != script)
     names = {"".join(found) for text in texts for found in statement.findall(text)}
     return names - sys.stdlib_module_names - {"iotdb_cluster"}
 

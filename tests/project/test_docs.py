@@ -30,7 +30,8 @@ def test_the_patterns_find_something_to_check(pattern):
 
 def test_the_readme_lists_every_page():
     readme = MANUAL[0].read_text()
-    assert [] == [page.name for page in MANUAL[1:] if f"](docs/{page.name})" not in readme]
+    table = readme.partition("\n## Manual\n")[2]
+    assert [] == [page.name for page in MANUAL if page.name != "README.md" and f"](docs/{page.name})" not in table]
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,7 @@ from iotdb_cluster.sql.expressions import Call
 
 
 def _on_the_port(what: str, section: str = "") -> str:
-    place = f'"{section}" in docs/standard-sql.md' if section else "docs/standard-sql.md"
+    place = f'"{section}" in docs/standard-sql-recipes.md' if section else "docs/standard-sql.md"
     return f"use {what} on the PostgreSQL port; see {place}"
 
 

@@ -1,4 +1,4 @@
-"""The recipes of docs/standard-sql.md give the results of the time-weighted aggregates."""
+"""The recipes of docs/standard-sql-recipes.md give the results of the time-weighted aggregates."""
 
 from random import Random
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.project.pages import PROJECT, ZONE, blocks_in
 
-PAGE = PROJECT / "docs" / "standard-sql.md"
+PAGE = PROJECT / "docs" / "standard-sql-recipes.md"
 MINUTE, DAY = 60_000, 86_400_000
 START = 1_709_622_000_000
 """The recipes have three windows of half an hour from this time on."""
@@ -26,7 +26,7 @@ TIMES = {
 
 
 def recipe(heading):
-    return blocks_in(PAGE.read_text().partition(f"### {heading}\n")[2])[0].code
+    return blocks_in(PAGE.read_text().partition(f"## {heading}\n")[2])[0].code
 
 
 @pytest.mark.parametrize("times", TIMES.values(), ids=TIMES)

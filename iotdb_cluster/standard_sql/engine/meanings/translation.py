@@ -47,7 +47,7 @@ def _meaning_of(node: exp.Expr, types: Types) -> exp.Expr:
         return _NODES[type(node)](node) if type(node) in _NODES else node
     name = function_name(node)
     if name in _RECIPES:
-        text = f'{name} is a function of TimescaleDB: use the recipe "{_RECIPES[name]}" in docs/standard-sql.md'
+        text = f'{name} is a function of TimescaleDB: use the recipe "{_RECIPES[name]}" in docs/standard-sql-recipes.md'
         raise PgError(SqlState.UNDEFINED_FUNCTION, text)
     if (rule := _FUNCTIONS.get((name, len(node.expressions)))) is not None:
         return rule(*node.expressions)
