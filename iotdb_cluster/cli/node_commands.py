@@ -158,13 +158,15 @@ def cert(
         list[str] | None, typer.Argument(metavar="HOST[,HOST...]", help="A node's local_ip, and its other names.")
     ] = None,
     client: Annotated[list[str] | None, typer.Option(metavar="NAME", help="A client; repeat for others.")] = None,
-    directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="Holds the authority.")] = Path("authority"),
+    directory: Annotated[Path, typer.Option("--dir", metavar="DIR", help="The certificate authority.")] = Path(
+        "authority"
+    ),
     days: Annotated[int, typer.Option(metavar="N", min=1, max=36_500, help="How long they are valid.")] = VALID_DAYS,
 ) -> None:
     """Issue or renew certificates for nodes and clients.
 
-    Creates the authority if DIR has none. Each node and client gets a directory in DIR. Copy a node's three files to
-    conf/tls on its machine; a running node loads them by itself.
+    Creates the certificate authority if DIR has none. Each node and client gets a directory in DIR. Copy a node's three
+    files to conf/tls on its machine; a running node loads them by itself.
 
     Apple's browsers and systems refuse a node's certificate that is valid for more than 825 days. For them, pass
     --days 825.
