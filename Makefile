@@ -35,8 +35,9 @@ WORKERS ?= 2
 PARALLEL = -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 LENGTH = $(if $(LONG),long,not long)
 FIRST ?= 1
+QUICK := not slow and not process and not long
 TESTS ?= tests
-MARKS ?= not process and not long
+MARKS ?= $(QUICK)
 SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 
 # A failed `python -m venv` leaves a bin/python without pip.
@@ -118,7 +119,7 @@ run: $(VENV)/.has-demo
 	$(BIN)/iotdb-cluster demo --scene $(SCENE) $(if $(filter-out 0,$(KEEP)),--keep)
 
 test: $(VENV)/.has-test
-	$(PYTEST) -m "not slow and not process and not long" $(PARALLEL)
+	$(PYTEST) -m "$(QUICK)" $(PARALLEL)
 
 test-slow: test-slow-cases test-slow-scenes test-seeds
 
