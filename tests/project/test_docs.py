@@ -13,7 +13,7 @@ from iotdb_cluster.settings import Settings
 from tests.project.generated import RARE_METRICS, commands, exposition, generated_files
 from tests.project.pages import INTERNALS, MANUAL, PROJECT, blocks_in
 
-PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", *INTERNALS]
+PAGES = [*MANUAL, PROJECT / "CHANGELOG.md", PROJECT / "CONTRIBUTING.md", *INTERNALS]
 REFERENCE = PROJECT / "docs" / "reference.md"
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
