@@ -185,7 +185,7 @@ client_tls: "off"
 # TLS on the meta and data ports: off, allow or require.
 peer_tls: "off"
 
-# The trusted authorities. The three TLS files are in PEM form, and a relative path starts at the
+# The trusted certificate authorities. The three TLS files are in PEM form, and a relative path starts at the
 # configuration directory. Changed files are loaded without a restart.
 tls_ca: "tls/ca.pem"
 

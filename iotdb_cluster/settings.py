@@ -364,8 +364,8 @@ class Settings:
     peer_tls: str = SECURITY.setting("off", "TLS on the meta and data ports: off, allow or require.", TLS_MODE)
     tls_ca: str = SECURITY.setting(
         "tls/ca.pem",
-        "The trusted authorities. The three TLS files are in PEM form, and a relative path starts at the configuration "
-        "directory. Changed files are loaded without a restart.",
+        "The trusted certificate authorities. The three TLS files are in PEM form, and a relative path starts at the "
+        "configuration directory. Changed files are loaded without a restart.",
         _not_empty,
     )
     tls_cert: str = SECURITY.setting("tls/node.pem", "The node's certificate chain, for local_ip.", _not_empty)

@@ -68,7 +68,7 @@ def mqtt(
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print what each message would become.")] = False,
     broker_protocol: Annotated[str, _option("5|3.1.1", "The version of MQTT.", show_default=True)] = "5",
     broker_user: Annotated[str | None, _option("NAME", "User name at the broker.", envvar=USER_VARIABLE)] = None,
-    broker_ca_file: Annotated[Path | None, _option("FILE", "The authority of the broker's certificate.")] = None,
+    broker_ca_file: Annotated[Path | None, _option("FILE", "The broker's certificate authority.")] = None,
     broker_cert_file: Annotated[Path | None, _option("FILE", "A client certificate for the broker.")] = None,
     broker_key_file: Annotated[Path | None, _option("FILE", "Its private key.")] = None,
     node: NodeOption = None,

@@ -57,7 +57,7 @@ def pipe(
         str | None, _option("PATH", "The database at the centre.", "--as", show_default="the same path")
     ] = None,
     every: Annotated[str, _option("DURATION", "How often changes are sent.", show_default=True)] = "10s",
-    deletes: Annotated[bool, typer.Option("--deletes", help="Carry DELETE to the centre, too.")] = False,
+    deletes: Annotated[bool, typer.Option("--deletes", help="Replicate DELETE to the centre, too.")] = False,
     once: Annotated[bool, typer.Option("--once", help="Exit when all points from before the start are sent.")] = False,
     verify: Annotated[
         bool, typer.Option("--verify", help="Only compare the sides; exit with 1 if they differ.")
@@ -66,8 +66,12 @@ def pipe(
     max_kbit: Annotated[float | None, _option("NUMBER", "The most kbit/s on the link.", min=1)] = None,
     to_user: Annotated[str, _of_centre("NAME", "User name at the centre.", "USER", show_default=True)] = "root",
     to_password: Annotated[str, _of_centre("TEXT", "Password at the centre.", "PASSWORD")] = "root",
-    to_tls: Annotated[bool, typer.Option("--to-tls", help="TLS to the centre, with the system's authorities.")] = False,
-    to_ca_file: Annotated[str | None, _of_centre("FILE", "TLS to the centre, with this authority.", "CA_FILE")] = None,
+    to_tls: Annotated[
+        bool, typer.Option("--to-tls", help="TLS to the centre, with the system's certificate authorities.")
+    ] = False,
+    to_ca_file: Annotated[
+        str | None, _of_centre("FILE", "TLS to the centre, with this certificate authority.", "CA_FILE")
+    ] = None,
     to_cert_file: Annotated[str | None, _of_centre("FILE", "A client certificate for the centre.", "CERT_FILE")] = None,
     to_key_file: Annotated[str | None, _of_centre("FILE", "Its private key.", "KEY_FILE")] = None,
     node: NodeOption = None,
