@@ -70,7 +70,7 @@ WIDTH_BYTES = {
 }
 """Bytes of a value on the wire. TEXT values carry their length."""
 
-STRING_TYPES = frozenset({DataType.TEXT, LogicalType.STRING})
+STRING_TYPES: frozenset[DataType | LogicalType] = frozenset({DataType.TEXT, LogicalType.STRING})
 """A series of either type takes the values of the other unchanged."""
 
 EXACT_IN_DOUBLE = 1 << 53

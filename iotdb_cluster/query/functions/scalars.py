@@ -17,12 +17,11 @@ from iotdb_cluster.query.functions import sampling, series_functions
 from iotdb_cluster.query.functions.cast import cast, cast_kind
 from iotdb_cluster.query.functions.options import ExpressionRefused, choice, flag, option
 from iotdb_cluster.sql.expressions import Call
-from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.schema import STRING_TYPES, DataType
 
 Array = Any
 """An Arrow array, or a scalar where an argument is a constant."""
 
-_TEXTS = frozenset({DataType.TEXT, LogicalType.STRING})
 DOUBLE, BOOLEAN, INT32, INT64, TEXT = (
     DataType.DOUBLE, DataType.BOOLEAN, DataType.INT32, DataType.INT64, DataType.TEXT,
 )  # fmt: skip
@@ -181,7 +180,7 @@ def _matches(function: Callable[[Array, str], Array], name: str, form: str = "{}
     def run(call: Call, array: Array) -> Array:
         return function(as_text(array), form.format(_text_option(call, name)))
 
-    return Scalar(run, BOOLEAN, _TEXTS, options=(name,))
+    return Scalar(run, BOOLEAN, STRING_TYPES, options=(name,))
 
 
 def _comparison(call: Call, array: Array) -> Array:
@@ -189,7 +188,7 @@ def _comparison(call: Call, array: Array) -> Array:
 
 
 def _text(function: Callable[[Call, Array], Array], gives: Any = TEXT, *options: str) -> Scalar:
-    return Scalar(function, gives, _TEXTS, options=options)
+    return Scalar(function, gives, STRING_TYPES, options=options)
 
 
 def _whole(function: Callable[..., Any], gives: Any, takes: frozenset[Any] | None, *options: str) -> Scalar:
@@ -223,10 +222,10 @@ SCALARS: dict[str, Scalar] = {
     "lower": _text(_with_case),
     "trim": _text(lambda call, array: pc.utf8_trim_whitespace(as_text(array))),
     "length": _text(lambda call, array: pc.utf8_length(as_text(array)), INT32),
-    "replace": Scalar(_replace, TEXT, _TEXTS, 3, 3, constants=_TEXTS),
-    "substring": Scalar(_substring, TEXT, _TEXTS, 2, 3, constants=NUMBERS, options=("words",)),
-    "concat": Scalar(_concat, TEXT, _TEXTS, 1, 100, options=("target*", "series_behind")),
-    "strcmp": Scalar(lambda call, *arrays: _each_text(_compared, INT32, *arrays), INT32, _TEXTS, 2, 2),
+    "replace": Scalar(_replace, TEXT, STRING_TYPES, 3, 3, constants=STRING_TYPES),
+    "substring": Scalar(_substring, TEXT, STRING_TYPES, 2, 3, constants=NUMBERS, options=("words",)),
+    "concat": Scalar(_concat, TEXT, STRING_TYPES, 1, 100, options=("target*", "series_behind")),
+    "strcmp": Scalar(lambda call, *arrays: _each_text(_compared, INT32, *arrays), INT32, STRING_TYPES, 2, 2),
     "locate": _text(_locate, INT32, "target", "reverse"),
     "string_contains": _matches(pc.match_substring, "s"),
     "string_matches": _matches(pc.match_substring_regex, "regex", "^(?:{})$"),

@@ -8,13 +8,12 @@ from iotdb_cluster.query.functions.scalars import SCALARS
 from iotdb_cluster.query.functions.unknown import unknown_function
 from iotdb_cluster.sql.expressions import COMPARISONS, Call, Constant, Expression, Time, text_of
 from iotdb_cluster.types.frozen import value
-from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
 
 SqlType = DataType | LogicalType
 """A type as current clients know it."""
 
 NUMBERS: frozenset[SqlType] = frozenset({DataType.INT32, DataType.INT64, DataType.FLOAT, DataType.DOUBLE})
-TEXTS: frozenset[SqlType] = frozenset({DataType.TEXT, LogicalType.STRING})
 BOOLEANS: frozenset[SqlType] = frozenset({DataType.BOOLEAN})
 _COUNTED: frozenset[SqlType] = NUMBERS | {LogicalType.TIMESTAMP}
 
@@ -76,7 +75,7 @@ def _kind_of_call(call: Call, kinds: Sequence[SqlType | None]) -> SqlType | None
         case "is null" | "is not null":
             return DataType.BOOLEAN
         case "like" | "not like" | "regexp" | "not regexp":
-            _check(call, kinds, TEXTS)
+            _check(call, kinds, STRING_TYPES)
             return DataType.BOOLEAN
         case "in" | "not in" | "between" | "not between":
             _check_castable(call, kinds)
@@ -132,7 +131,7 @@ def _check_comparable(call: Call, kinds: Sequence[SqlType | None]) -> None:
         return
     if Time() in call.arguments:
         _check(call, kinds, _COUNTED, " Write a time without quotes: time > 2024-01-31 08:00:00")
-    groups = (TEXTS, BOOLEANS, _COUNTED, frozenset({LogicalType.BLOB}))
+    groups = (STRING_TYPES, BOOLEANS, _COUNTED, frozenset({LogicalType.BLOB}))
     expected = next((group for group in groups if group.intersection(kinds)), None)
     if expected is not None:
         _check(call, kinds, expected)
@@ -147,10 +146,10 @@ def _kind_of_case(call: Call, kinds: Sequence[SqlType | None]) -> SqlType | None
                 f"actual data type: {kind.name}."
             )
     found = {kind for kind in [*kinds[1:pairs:2], *kinds[pairs:]] if kind is not None}
-    for group, result in ((TEXTS, DataType.TEXT), (BOOLEANS, DataType.BOOLEAN), (NUMBERS, DataType.DOUBLE)):
+    for group, result in ((STRING_TYPES, DataType.TEXT), (BOOLEANS, DataType.BOOLEAN), (NUMBERS, DataType.DOUBLE)):
         if found <= group:
             return result if found else None
     if len(found) == 1:
         return found.pop()
-    first = "TEXT" if found & TEXTS else "BOOLEAN"
+    first = "TEXT" if found & STRING_TYPES else "BOOLEAN"
     raise ExpressionRefused(f"CASE expression: {first} and other types cannot exist at the same time")

@@ -14,11 +14,10 @@ from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.types.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, series_path, split_series
-from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
-_TEXTS = (DataType.TEXT, LogicalType.STRING)
 
 
 @dataclass(slots=True)
@@ -86,7 +85,7 @@ def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float
                 return date_number(value)
         case LogicalType.BLOB, (str() | bytes()):
             return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
-        case _ if kind in _TEXTS and value is not None:
+        case _ if kind in STRING_TYPES and value is not None:
             return (value if isinstance(value, str) else constant.text).encode("utf-8", "surrogateescape")
     raise MetadataRefused(
         f"Fail to insert measurements [{name}] caused by "
