@@ -160,7 +160,7 @@ def _send(centre: PipeClient, sender: PipeSender) -> None:
     if sender.pipe.left_out:
         raise CommandRefused(f"not all series were sent: {sender.pipe.left_out}")
     if sender.pipe.losses:
-        losses = counted(len(sender.pipe.losses), "period")
+        losses = counted(len(sender.pipe.losses), "time range")
         raise CommandRefused(f"the sides may differ in {losses}: SHOW PIPE LOSSES at the edge lists them")
 
 

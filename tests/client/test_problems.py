@@ -408,7 +408,7 @@ def test_the_report_of_an_older_node_shows_no_problem_for_the_fields_that_it_lac
         ({"is_failing": True, "error": "left out: root.a.d.s", "busy_s": 900}, "query_failing", ["root.a.d.s"]),
         ({"busy_s": 900}, "query_lagging", ["15 min", "ComputedUntil"]),
         ({"expiry_wait_s": 0, "expiring": ("root.a",)}, "expiry_waiting", ["root.a", "ttl_max_wait_s"]),
-        ({"losses": 2, "first_loss": "root.a.d.s"}, "query_results_lost", ["2 periods", "ALTER CQ q CLEAR LOSSES"]),
+        ({"losses": 2, "first_loss": "root.a.d.s"}, "query_results_lost", ["2 time ranges", "ALTER CQ q CLEAR LOSSES"]),
     ],
 )
 def test_a_continuous_query_is_a_warning_that_names_no_path_without_a_login(facts, kind, words):

@@ -13,7 +13,9 @@ from iotdb_cluster.types.report import PipeReport
 _CAUSES = {
     LossCause.EXPIRED_UNSENT: "a disk was low, so points expired before they were sent",
     LossCause.EXPIRED_LEFT_OUT: "points expired while some series were left out",
-    LossCause.DELETE_NOT_CARRIED: "a DELETE of {} was not carried: the centre may have points that the edge never had",
+    LossCause.DELETE_NOT_CARRIED: (
+        "a DELETE of {} was not replicated: the centre may have points that the edge never had"
+    ),
     LossCause.VALUES_KEPT: "the centre has kept its own values of {}, which may be newer than the adopted edge's",
 }
 

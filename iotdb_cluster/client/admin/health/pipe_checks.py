@@ -39,8 +39,9 @@ def points_lost(survey: Survey) -> Iterator[Finding]:
             example = f": {pipe.first_loss}" if pipe.first_loss else ""
             yield _about(
                 pipe,
-                f"could not make its sides equal in {counted(pipe.losses, 'period')}{example}. At the edge, SHOW PIPE "
-                f"LOSSES lists them, and ALTER PIPE {quoted(pipe.name)} CLEAR LOSSES ends this warning.",
+                f"could not make its sides equal in {counted(pipe.losses, 'time range')}{example}. "
+                "At the edge, SHOW PIPE LOSSES lists them, "
+                f"and ALTER PIPE {quoted(pipe.name)} CLEAR LOSSES ends this warning.",
             )
 
 

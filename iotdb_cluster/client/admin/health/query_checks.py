@@ -44,6 +44,6 @@ def results_lost(survey: Survey) -> Iterator[Finding]:
             example = f": {query.first_loss}" if query.first_loss else ""
             yield about_query(
                 query.name,
-                f"may have missing or outdated results in {counted(query.losses, 'period')}{example}. SHOW CQ LOSSES "
-                f"lists them, and 'ALTER CQ {query.name} CLEAR LOSSES' ends this warning.",
+                f"may have missing or outdated results in {counted(query.losses, 'time range')}{example}. "
+                f"SHOW CQ LOSSES lists them, and 'ALTER CQ {query.name} CLEAR LOSSES' ends this warning.",
             )
