@@ -61,10 +61,16 @@ def unused_ports() -> Iterator[int]:
                 probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
-        # The client remembers by address whether a node speaks TLS, and an earlier test may have had this port.
-        for address in [each for each in cluster_secrets._known_tls if each[1] == port]:
-            del cluster_secrets._known_tls[address]
+        _forget_nodes_at({port, port + 1})
         yield port
+
+
+def _forget_nodes_at(ports: set[int]) -> None:
+    """The client remembers a node's secret and TLS by its address, and an earlier test may have had these ports."""
+    for remembered in (cluster_secrets._known, cluster_secrets._known_tls):
+        for host, port in list(remembered):
+            if port in ports:
+                del remembered[host, port]
 
 
 @contextmanager

@@ -171,5 +171,7 @@ def test_a_real_browser_with_a_page_of_another_site(node, http, database, scheme
         assert database in databases(http)
 
         page.goto(f"{scheme}://plant:{port}/")
-        page.locator(".tree").get_by_text(database, exact=True).wait_for()
+        # The databases of other tests may fill the first page of the tree.
+        page.get_by_label("Find a series").fill(f"root.{database}.m.v")
+        page.locator(".tree .total").get_by_text("1 series found", exact=True).wait_for()
         browser.close()
