@@ -1,0 +1,42 @@
+"""Refusals that only a rare race or mistake meets, and without which a pipe would lose points silently."""
+
+import pytest
+
+from iotdb_cluster.columns.expired_rows import count_expired_points
+from iotdb_cluster.errors import DiskNearlyFull, OutOfTtl
+from iotdb_cluster.metagroup.continuous_queries import PlanOutdated
+from iotdb_cluster.metagroup.continuous_query import GuardedExpiry
+from iotdb_cluster.metagroup.continuous_query_steps import ExpiryAllowed, PointsChanged
+from iotdb_cluster.metagroup.pipe import Pipe
+from iotdb_cluster.metagroup.pipe_steps import PipeAccepted
+from iotdb_cluster.metagroup.pipes import Pipes
+from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.pipes import Database, PipeRefused
+from tests.pipe.samples import INCOMING, OPTIONS, ROWS, SOURCE
+
+
+def test_an_expiry_is_refused_if_a_late_point_came_after_it_was_planned():
+    caught_up = Pipes((Pipe(OPTIONS, "sender", 0, checks=Backlog()),))
+    up_to_100 = ExpiryAllowed(GuardedExpiry(SOURCE.path, ((f"{SOURCE.path}.**", 100),)), b"basis")
+
+    with_new_point = caught_up.after_changes(PointsChanged(SOURCE.path, (Span(101, 101),)))
+    assert with_new_point == with_new_point.after_expiry(up_to_100, ())
+
+    with_late_point = caught_up.after_changes(PointsChanged(SOURCE.path, (Span(100, 100),)))
+    with pytest.raises(PlanOutdated, match="the pipe ulm has new work"):
+        with_late_point.after_expiry(up_to_100, ())
+
+
+def test_only_rows_that_have_expired_may_be_left_out():
+    assert 6 + 3 == count_expired_points(ROWS, {0: OutOfTtl("too old"), 1: OutOfTtl("too old")})
+    with pytest.raises(DiskNearlyFull):
+        count_expired_points(ROWS, {0: OutOfTtl("too old"), 1: DiskNearlyFull("no room")})
+
+
+def test_two_stations_cannot_share_a_name_at_the_centre():
+    """Otherwise DROP PIPE for one station would stop the other, too."""
+    centre = Pipes().after(PipeAccepted(INCOMING))
+    namesake = INCOMING._replace(target=Database("root.other", b"target-2"))
+
+    with pytest.raises(PipeRefused, match="has a pipe bonn with another target"):
+        centre.after(PipeAccepted(namesake))
