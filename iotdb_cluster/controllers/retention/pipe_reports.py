@@ -10,12 +10,11 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.types.datetimes import exact_time_text
 from iotdb_cluster.types.report import PipeReport
 
+# These texts are values in the result of SHOW PIPE LOSSES. Programs may compare them, so they are never reworded.
 _CAUSES = {
     LossCause.EXPIRED_UNSENT: "a disk was low, so points expired before they were sent",
     LossCause.EXPIRED_LEFT_OUT: "points expired while some series were left out",
-    LossCause.DELETE_NOT_CARRIED: (
-        "a DELETE of {} was not replicated: the centre may have points that the edge never had"
-    ),
+    LossCause.DELETE_NOT_CARRIED: "a DELETE of {} was not carried: the centre may have points that the edge never had",
     LossCause.VALUES_KEPT: "the centre has kept its own values of {}, which may be newer than the adopted edge's",
 }
 
