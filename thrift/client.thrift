@@ -9,13 +9,15 @@ namespace py iotdb_client_rpc
 namespace go iotdb_client_rpc
 namespace js IotdbClientRpc
 namespace cpp iotdb.client.rpc
+namespace perl IotdbClientRpc
+namespace haxe iotdb.client.rpc
 
 struct TEndPoint {
   1: required string ip
   2: required i32 port
 }
 
-// The status of one part of a request. On the wire this is a TSStatus.
+/** The status of one part of a request. On the wire this is a TSStatus. */
 struct TSSubStatus {
   1: required i32 code
   2: optional string message
@@ -23,26 +25,32 @@ struct TSSubStatus {
 }
 
 struct TSStatus {
-  1: required i32 code  // 200 is success
+  /** 200 is success */
+  1: required i32 code
   2: optional string message
   3: optional list<TSSubStatus> subStatus
-  4: optional TEndPoint redirectNode  // the node that leads the device's group
-  5: optional bool needRetry  // the call had no effect and may be repeated
+  /** the node that leads the device's group */
+  4: optional TEndPoint redirectNode
+  /** the call had no effect and may be repeated */
+  5: optional bool needRetry
 }
 
 struct TSOpenSessionReq {
-  1: required i32 client_protocol  // 2 for all of these clients
+  /** 2 for all of these clients */
+  1: required i32 client_protocol
   2: optional string zoneId
   3: optional string username
   4: optional string password
-  5: optional map<string, string> configuration  // version, sql_dialect, db
+  /** version, sql_dialect, db */
+  5: optional map<string, string> configuration
 }
 
 struct TSOpenSessionResp {
   1: required TSStatus status
   2: required i32 serverProtocolVersion
   3: optional i64 sessionId
-  4: optional map<string, string> configuration  // timestamp_precision
+  /** timestamp_precision */
+  4: optional map<string, string> configuration
 }
 
 struct TSCloseSessionReq {
@@ -104,7 +112,7 @@ struct TSCreateAlignedTimeseriesReq {
   9: optional list<map<string, string>> attributesList
 }
 
-// The beginning of every request about schema templates, which are refused.
+/** The beginning of every request about schema templates, which are refused. */
 struct TSTemplateReq {
   1: required i64 sessionId
 }
@@ -123,7 +131,7 @@ struct TSDeleteDataReq {
   4: required i64 endTime
 }
 
-// One row. `values` has a type byte and a value for each measurement.
+/** One row. `values` has a type byte and a value for each measurement. */
 struct TSInsertRecordReq {
   1: required i64 sessionId
   2: required string prefixPath
@@ -153,7 +161,7 @@ struct TSInsertRecordsOfOneDeviceReq {
   6: optional bool isAligned
 }
 
-// One row whose values are texts without quotes.
+/** One row whose values are texts without quotes. */
 struct TSInsertStringRecordReq {
   1: required i64 sessionId
   2: required string prefixPath
@@ -182,7 +190,7 @@ struct TSInsertStringRecordsOfOneDeviceReq {
   6: optional bool isAligned
 }
 
-// `size` rows of one device, column by column, big-endian. Where a cell is empty, flags and bitmaps follow the values.
+/** `size` rows of one device, column by column, big-endian. Where a cell is empty, flags and bitmaps follow the values. */
 struct TSInsertTabletReq {
   1: required i64 sessionId
   2: required string prefixPath
@@ -194,8 +202,10 @@ struct TSInsertTabletReq {
   8: optional bool isAligned
   9: optional bool writeToTable
   10: optional list<i8> columnCategories
-  11: optional bool isCompressed  // times and values are encoded
-  12: optional list<i8> encodingTypes  // of the times, then of each column
+  /** times and values are encoded */
+  11: optional bool isCompressed
+  /** of the times, then of each column */
+  12: optional list<i8> encodingTypes
   13: optional i8 compressType
 }
 
@@ -233,7 +243,7 @@ struct TSExecuteBatchStatementReq {
   2: required list<string> statements
 }
 
-// Points of series from startTime up to, but not at, endTime.
+/** Points of series from startTime up to, but not at, endTime. */
 struct TSRawDataQueryReq {
   1: required i64 sessionId
   2: required list<string> paths
@@ -247,7 +257,7 @@ struct TSRawDataQueryReq {
   10: optional bool legalPathNodes
 }
 
-// The newest point of each series, if its time is `time` or later.
+/** The newest point of each series, if its time is `time` or later. */
 struct TSLastDataQueryReq {
   1: required i64 sessionId
   2: required list<string> paths
@@ -260,7 +270,7 @@ struct TSLastDataQueryReq {
   9: optional bool legalPathNodes
 }
 
-// The newest points of one device.
+/** The newest points of one device. */
 struct TSFastLastDataQueryForOnePrefixPathReq {
   1: required i64 sessionId
   2: required list<string> prefixes
@@ -284,7 +294,7 @@ struct TSFastLastDataQueryForOneDeviceReq {
   10: optional bool legalPathNodes
 }
 
-// Aggregations of whole series, or of windows of length `interval`; `aggregations` are ordinals, one for each path.
+/** Aggregations of whole series, or of windows of length `interval`; `aggregations` are ordinals, one for each path. */
 struct TSAggregationQueryReq {
   1: required i64 sessionId
   2: required i64 statementId
@@ -343,7 +353,7 @@ struct TSCancelOperationReq {
   2: required i64 queryId
 }
 
-// Served on the client port and on rpc_port.
+/** Served on the client port and on rpc_port. */
 service IClientRPCService {
   TSOpenSessionResp openSession(1: TSOpenSessionReq req)
   TSStatus closeSession(1: TSCloseSessionReq req)
@@ -370,7 +380,7 @@ service IClientRPCService {
   TSStatus insertTablets(1: TSInsertTabletsReq req)
   TSStatus deleteData(1: TSDeleteDataReq req)
 
-  // These store nothing: they measure the way here.
+  /** These store nothing: they measure the way here. */
   TSStatus testInsertRecord(1: TSInsertRecordReq req)
   TSStatus testInsertRecords(1: TSInsertRecordsReq req)
   TSStatus testInsertRecordsOfOneDevice(1: TSInsertRecordsOfOneDeviceReq req)
@@ -399,7 +409,7 @@ service IClientRPCService {
   TSStatus closeOperation(1: TSCloseOperationReq req)
   TSStatus cancelOperation(1: TSCancelOperationReq req)
 
-  // Schema templates are not supported.
+  /** Schema templates are not supported. */
   TSStatus createSchemaTemplate(1: TSTemplateReq req)
   TSStatus appendSchemaTemplate(1: TSTemplateReq req)
   TSStatus pruneSchemaTemplate(1: TSTemplateReq req)

@@ -10,97 +10,133 @@ namespace py iotdb_cluster_extension
 namespace go iotdb_cluster_extension
 namespace js IotdbClusterExtension
 namespace cpp iotdb.cluster.extension
+namespace perl IotdbClusterExtension
+namespace haxe iotdb.cluster.extension
 
-// One start of a node's process: the count goes up by one each time, the random number tells copies of a directory apart.
+/** One start of a node's process: the count goes up by one each time, the random number tells copies of a directory apart. */
 struct StartId {
   1: required i64 count
   2: required i64 random
 }
 
-// What a node says of itself; the last four fields are what an answerer thinks of who asked.
+/** What a node says of itself; the last four fields are what an answerer thinks of who asked. */
 struct Introduction {
-  1: optional binary cluster_id  // 16 bytes; absent while the node is blind
+  /** 16 bytes; absent while the node is blind */
+  1: optional binary cluster_id
   2: required cluster.Node node
   3: required StartId start
-  4: required list<StartId> recent_starts  // since the last one that the meta log acknowledged, ascending
+  /** since the last one that the meta log acknowledged, ascending */
+  4: required list<StartId> recent_starts
   5: required string seed_list
-  6: required i32 format_version  // the format that peers must read; 1 stands for 2, whose nodes accept no other value
+  /** the format that peers must read; 1 stands for 2, whose nodes accept no other value */
+  6: required i32 format_version
   7: required i32 replica_num
   8: required i32 slot_count
   9: required i32 hash_seed
   10: required string cluster_name
-  11: required bool blind  // knows no membership yet
-  12: optional string refusal  // set: the caller is refused, and why
-  13: optional list<cluster.Node> members  // the meta group as the answerer knows it
-  14: optional i64 removed_at  // set: the caller was removed, as the meta log says that the answerer applied so far
-  15: optional bool old_copy  // true: the caller is refused since it has forgotten a start that the answerer knows
-  16: optional i32 client_port  // where clients reach the node
-  17: optional string timestamp_precision  // ms, us or ns; absent for ms
-  18: optional i64 time_ms  // the time of day at the node, since 1970 UTC
-  19: optional i32 newest_format  // the newest format that the node reads; absent for 2
+  /** knows no membership yet */
+  11: required bool blind
+  /** set: the caller is refused, and why */
+  12: optional string refusal
+  /** the meta group as the answerer knows it */
+  13: optional list<cluster.Node> members
+  /** set: the caller was removed, as the meta log says that the answerer applied so far */
+  14: optional i64 removed_at
+  /** true: the caller is refused since it has forgotten a start that the answerer knows */
+  15: optional bool old_copy
+  /** where clients reach the node */
+  16: optional i32 client_port
+  /** ms, us or ns; absent for ms */
+  17: optional string timestamp_precision
+  /** the time of day at the node, since 1970 UTC */
+  18: optional i64 time_ms
+  /** the newest format that the node reads; absent for 2 */
+  19: optional i32 newest_format
   20: optional string release
-  21: optional string zone  // the setting zone; absent if it is empty
-  22: optional i32 replaces  // from a joining node: the member whose place it takes
-  30: optional bool is_disk_low  // from format 5 on: less than twice disk_reserve_mb is free
+  /** the setting zone; absent if it is empty */
+  21: optional string zone
+  /** from a joining node: the member whose place it takes */
+  22: optional i32 replaces
+  /** from format 5 on: less than twice disk_reserve_mb is free */
+  30: optional bool is_disk_low
 }
 
-// The first call on each connection between nodes. A mirrored call does not name its addressee, so an answer counts as a
-// member's only on a connection whose `hello` named that member. Tools, which are no node, introduce nobody.
+/**
+ * The first call on each connection between nodes. A mirrored call does not name its addressee, so an answer counts as a
+ * member's only on a connection whose `hello` named that member. Tools, which are no node, introduce nobody.
+ */
 struct HelloRequest {
-  1: required binary nonce  // 32 random bytes
+  /** 32 random bytes */
+  1: required binary nonce
   2: optional Introduction introduction
 }
 
-// Who answers, with the proof that it knows the cluster's secret (docs/internals/wire/cluster.md, "Who may call").
+/** Who answers, with the proof that it knows the cluster's secret (docs/internals/wire/cluster.md, "Who may call"). */
 struct HelloAnswer {
   1: required binary nonce
   2: required binary proof
   3: required Introduction introduction
 }
 
-// Both ends are included.
+/** Both ends are included. */
 struct IdentifierRange {
   1: required i32 first
   2: required i32 last
 }
 
-// Plans to be proposed in one batch by the leader of a group.
+/** Plans to be proposed in one batch by the leader of a group. */
 struct ProposeRequest {
-  1: optional cluster.Node header  // absent: the meta group
+  /** absent: the meta group */
+  1: optional cluster.Node header
   2: required list<binary> plans
-  3: required i64 deadline_ms  // the time that is left
+  /** the time that is left */
+  3: required i64 deadline_ms
 }
 
-// Rows of a block that were not written, and why.
+/** Rows of a block that were not written, and why. */
 struct RefusedRows {
-  1: required i32 plan  // the position of the block among the plans
+  /** the position of the block among the plans */
+  1: required i32 plan
   2: required rpc.TSStatus status
-  3: required binary rows  // their positions in the block, little-endian i32
+  /** their positions in the block, little-endian i32 */
+  3: required binary rows
 }
 
 struct ProposeAnswer {
-  1: required list<rpc.TSStatus> statuses  // one for each plan, or none when `not_leader`
-  2: required bool not_leader  // the batch certainly took no effect
-  3: optional cluster.Node leader  // who leads, as far as the answerer knows
-  4: optional list<RefusedRows> refused  // of blocks that were written but for some rows
-  5: optional map<i32, i32> error_kinds  // since format 5: by the position of a plan, the kind of its error if it has one
+  /** one for each plan, or none when `not_leader` */
+  1: required list<rpc.TSStatus> statuses
+  /** the batch certainly took no effect */
+  2: required bool not_leader
+  /** who leads, as far as the answerer knows */
+  3: optional cluster.Node leader
+  /** of blocks that were written but for some rows */
+  4: optional list<RefusedRows> refused
+  /** since format 5: by the position of a plan, the kind of its error if it has one */
+  5: optional map<i32, i32> error_kinds
 }
 
-// How long the syncs of a node's log have taken lately.
+/** How long the syncs of a node's log have taken lately. */
 struct DiskSpeed {
-  1: optional i64 usual_ms  // unset if it has not synced lately
-  2: required i64 stall_ms  // reached more than once in the last minutes
-  3: required bool is_in_doubt  // it needs figures to compare with, so idle nodes test their disks
+  /** unset if it has not synced lately */
+  1: optional i64 usual_ms
+  /** reached more than once in the last minutes */
+  2: required i64 stall_ms
+  /** it needs figures to compare with, so idle nodes test their disks */
+  3: required bool is_in_doubt
 }
 
-// Which nodes answered a node's last probe, by identifier.
+/** Which nodes answered a node's last probe, by identifier. */
 struct Links {
   1: required list<i32> answering
   2: required list<i32> silent
-  3: required bool should_lead  // false while it is partly cut off, and for a while after that or after its disk has stalled
-  4: optional i64 spare_mb      // format 5: its free disk beyond twice disk_reserve_mb
-  5: optional i32 reluctance    // format 6: 1 with the setting avoid_leading, 2 with a slow disk
-  6: optional DiskSpeed disk_speed  // format 6
+  /** false while it is partly cut off, and for a while after that or after its disk has stalled */
+  3: required bool should_lead
+  /** format 5: its free disk beyond twice disk_reserve_mb */
+  4: optional i64 spare_mb
+  /** format 6: 1 with the setting avoid_leading, 2 with a slow disk */
+  5: optional i32 reluctance
+  /** format 6 */
+  6: optional DiskSpeed disk_speed
 }
 
 struct ReadIndexAnswer {
@@ -109,47 +145,62 @@ struct ReadIndexAnswer {
   3: optional cluster.Node leader
 }
 
-// Which series of a data group match, for a statement of the client port, whose session says how fresh its reads are.
+/** Which series of a data group match, for a statement of the client port, whose session says how fresh its reads are. */
 struct FindSeriesRequest {
   1: required cluster.Node header
   2: required list<string> patterns
-  3: required string consistency  // strong, mid or weak
-  4: required i64 deadline_ms  // the time that is left
-  5: optional list<i32> slots  // every slot that the group is asked for
-  6: optional binary listing  // since format 4: the patterns are databases, and the answer has the rows of this listing
-  7: optional i32 slot_count  // since format 4: how many slots the caller knows, if a database is spread
+  /** strong, mid or weak */
+  3: required string consistency
+  /** the time that is left */
+  4: required i64 deadline_ms
+  /** every slot that the group is asked for */
+  5: optional list<i32> slots
+  /** since format 4: the patterns are databases, and the answer has the rows of this listing */
+  6: optional binary listing
+  /** since format 4: how many slots the caller knows, if a database is spread */
+  7: optional i32 slot_count
 }
 
 struct FindSeriesAnswer {
-  1: required list<binary> schemas  // for each pattern as in `schemaBytes`, in the order of creation
-  2: optional bool is_moving  // one of the slots is not read here; the schemas count for nothing
-  3: optional i64 schema_version  // since format 5: grows with each series that the group creates or deletes
+  /** for each pattern as in `schemaBytes`, in the order of creation */
+  1: required list<binary> schemas
+  /** one of the slots is not read here; the schemas count for nothing */
+  2: optional bool is_moving
+  /** since format 5: grows with each series that the group creates or deletes */
+  3: optional i64 schema_version
 }
 
-// Since format 5: asks for rows of distinct devices, at most 8,192.
+/** Since format 5: asks for rows of distinct devices, at most 8,192. */
 struct DeviceScan {
   1: required list<string> devices
-  2: optional list<string> measurements  // absent: all
-  3: required i64 first  // both times are included
+  /** absent: all */
+  2: optional list<string> measurements
+  /** both times are included */
+  3: required i64 first
   4: required i64 last
-  5: required i32 rows  // 0: those with a value of the measurements; 1: all rows; 2: the newest of all rows of each device
-  6: optional i64 resume  // the rows of the first device begin at this time
+  /** 0: those with a value of the measurements; 1: all rows; 2: the newest of all rows of each device */
+  5: required i32 rows
+  /** the rows of the first device begin at this time */
+  6: optional i64 resume
 }
 
-// The first page of a scan whose devices all lie in one database and one data group.
+/** The first page of a scan whose devices all lie in one database and one data group. */
 struct ScanGroupRequest {
   1: required cluster.Node header
   2: required string database
   3: required DeviceScan scan
-  4: optional list<string> readable  // other measurements count as missing; absent: all are readable
+  /** other measurements count as missing; absent: all are readable */
+  4: optional list<string> readable
   5: required i32 max_cells
-  6: required list<i32> slots  // of the devices
-  7: required i32 slot_count  // how many slots the caller knows
+  /** of the devices */
+  6: required list<i32> slots
+  /** how many slots the caller knows */
+  7: required i32 slot_count
   8: required string consistency
   9: required i64 deadline_ms
 }
 
-// Since format 6: the changed times of a database that a data group has yet to report to the meta group.
+/** Since format 6: the changed times of a database that a data group has yet to report to the meta group. */
 struct ChangedTimesRequest {
   1: required cluster.Node header
   2: required string database
@@ -159,35 +210,40 @@ struct ChangedTimesRequest {
   6: required i64 deadline_ms
 }
 
-// Since format 5: the last point of each of many series of one data group.
+/** Since format 5: the last point of each of many series of one data group. */
 struct LastPointsRequest {
   1: required cluster.Node header
-  2: required binary series  // as `query/remote/last_point_bytes.py` packs them
-  3: required i64 first  // both times are included
+  /** as `query/remote/last_point_bytes.py` packs them */
+  2: required binary series
+  /** both times are included */
+  3: required i64 first
   4: required i64 last
   5: required string consistency
   6: required i64 deadline_ms
 }
 
-// Functions over the points of one series that fulfil a filter.
+/** Functions over the points of one series that fulfil a filter. */
 struct GatherSeries {
   1: required string path
   2: required i32 dataTypeOrdinal
   3: optional binary filterBytes
-  4: required list<string> functions  // their names in SQL
+  /** their names in SQL */
+  4: required list<string> functions
 }
 
-// Functions over series of one data group: over all their points, or over those of each window.
+/** Functions over series of one data group: over all their points, or over those of each window. */
 struct GatherRequest {
   1: required cluster.Node header
   2: required list<GatherSeries> series
-  3: optional list<i64> windows  // first time, last time, length and step of GROUP BY
+  /** first time, last time, length and step of GROUP BY */
+  3: optional list<i64> windows
   4: required string consistency
   5: required i64 deadline_ms
 }
 
 struct GatherAnswer {
-  1: required list<binary> gathered  // for each series, in order: what its windows hold as `query/gathered.py` packs it
+  /** for each series, in order: what its windows hold as `query/gathered.py` packs it */
+  1: required list<binary> gathered
 }
 
 struct RowsSeries {
@@ -195,18 +251,24 @@ struct RowsSeries {
   2: required i32 dataTypeOrdinal
 }
 
-// Rows of series of one data group at which a condition holds, with a value in at least one of the wanted columns.
+/** Rows of series of one data group at which a condition holds, with a value in at least one of the wanted columns. */
 struct OpenRowsRequest {
   1: required cluster.Node header
   2: required list<RowsSeries> series
-  3: required i32 wanted  // the rows have the values of so many series, the first ones
-  4: optional binary condition  // as `query/fragment_bytes.py` packs it; looks at positions in `series`
-  5: optional i64 limit  // no more rows are asked for in all
-  6: required i32 max_rows  // of the first page
+  /** the rows have the values of so many series, the first ones */
+  3: required i32 wanted
+  /** as `query/fragment_bytes.py` packs it; looks at positions in `series` */
+  4: optional binary condition
+  /** no more rows are asked for in all */
+  5: optional i64 limit
+  /** of the first page */
+  6: required i32 max_rows
   7: required string consistency
   8: required i64 deadline_ms
-  9: required i32 requester  // the identifier of the node that asks
-  10: required i64 queryId  // `endQuery` closes what is open
+  /** the identifier of the node that asks */
+  9: required i32 requester
+  /** `endQuery` closes what is open */
+  10: required i64 queryId
 }
 
 struct FetchRowsRequest {
@@ -217,17 +279,20 @@ struct FetchRowsRequest {
 }
 
 struct RowsAnswer {
-  1: required i64 reader  // 0 when these are the last rows
-  2: required binary time  // times, values and bitmaps as in a `TSQueryDataSet`
+  /** 0 when these are the last rows */
+  1: required i64 reader
+  /** times, values and bitmaps as in a `TSQueryDataSet` */
+  2: required binary time
   3: required list<binary> values
   4: required list<binary> bitmaps
 }
 
-// How much there is to read of series of one data group, for EXPLAIN.
+/** How much there is to read of series of one data group, for EXPLAIN. */
 struct ExtentRequest {
   1: required cluster.Node header
   2: required list<string> paths
-  3: required list<i64> firsts  // of each series the times that are read, both included
+  /** of each series the times that are read, both included */
+  3: required list<i64> firsts
   4: required list<i64> lasts
   5: required string consistency
   6: required i64 deadline_ms
@@ -239,15 +304,16 @@ struct ExtentAnswer {
   3: required i64 rows_in_memory
 }
 
-// A query that a client of the node has open.
+/** A query that a client of the node has open. */
 struct RunningQuery {
   1: required string id
-  2: required i64 started  // the time of day, in the unit of the times of points
+  /** the time of day, in the unit of the times of points */
+  2: required i64 started
   3: required i64 elapsed_ms
   4: required string statement
 }
 
-// The refused requests of one user and address that had the same cause. The times are milliseconds since 1970.
+/** The refused requests of one user and address that had the same cause. The times are milliseconds since 1970. */
 struct RefusedWrite {
   1: required string user
   2: required string address
@@ -257,84 +323,99 @@ struct RefusedWrite {
   6: required i64 last_at_ms
 }
 
-// What moves between two data groups, as one of their members has it.
+/** What moves between two data groups, as one of their members has it. */
 struct PullMoveAnswer {
-  1: required binary content  // databases, series, files and deletions, as in an install entry
-  2: required list<string> paths  // of each file, for `readFile` at the node that answers
+  /** databases, series, files and deletions, as in an install entry */
+  1: required binary content
+  /** of each file, for `readFile` at the node that answers */
+  2: required list<string> paths
 }
 
-// A node's status for people and tools: a JSON object.
+/** A node's status for people and tools: a JSON object. */
 struct NodeReport {
   1: required string json
 }
 
-// From format 5 on, the target of a hand-over in a data group may decline.
+/** From format 5 on, the target of a hand-over in a data group may decline. */
 struct HandOverCondition {
-  1: required i64 meta_applied  // the target answers -7 unless it has applied the meta log up to here, after a short wait
-  2: required bool only_asks  // the target answers what it would do, and does not campaign
+  /** the target answers -7 unless it has applied the meta log up to here, after a short wait */
+  1: required i64 meta_applied
+  /** the target answers what it would do, and does not campaign */
+  2: required bool only_asks
 }
 
-// From format 5 on: a heartbeat whose receiver first compares its log with that of the leader.
+/** From format 5 on: a heartbeat whose receiver first compares its log with that of the leader. */
 struct CheckLogRequest {
   1: required cluster.HeartBeatRequest heartbeat
-  2: required i32 follower  // the identifier of the node that is meant
-  3: required binary history  // i64 term, i64 first index and i64 random number of each of the last 256 terms
-  4: required i64 forgotten  // not 0: the follower acknowledged this entry, and stops if its log ends before it
-  5: required bool has_diverged  // a majority has this history, so the follower stops if its log contradicts it
+  /** the identifier of the node that is meant */
+  2: required i32 follower
+  /** i64 term, i64 first index and i64 random number of each of the last 256 terms */
+  3: required binary history
+  /** not 0: the follower acknowledged this entry, and stops if its log ends before it */
+  4: required i64 forgotten
+  /** a majority has this history, so the follower stops if its log contradicts it */
+  5: required bool has_diverged
 }
 
 struct CommittedHistory {
-  1: required binary history  // as in CheckLogRequest
+  /** as in CheckLogRequest */
+  1: required binary history
   2: required i64 commit_index
 }
 
-// Served on the meta port.
+/** Served on the meta port. */
 service MetaExtension extends cluster.TSMetaService {
   HelloAnswer hello(1: HelloRequest request)
 
-  // The caller's proof, behind `hello`; only then the other calls of this extension are served.
+  /** The caller's proof, behind `hello`; only then the other calls of this extension are served. */
   void prove(1: binary proof)
 
-  // A vote request that the mirrored `startElection` cannot say: what the answer would be (preVote), or a campaign
-  // that the leader itself asked for (handover).
+  /**
+   * A vote request that the mirrored `startElection` cannot say: what the answer would be (preVote), or a campaign
+   * that the leader itself asked for (handover).
+   */
   i64 vote(1: cluster.ElectionRequest request, 2: bool preVote, 3: bool handover)
 
-  // The leader of `term` asks a caught-up voter to campaign at once. `condition` may be absent.
+  /** The leader of `term` asks a caught-up voter to campaign at once. `condition` may be absent. */
   i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header, 4: HandOverCondition condition)
 
-  // Answered like `sendHeartBeat`, or with the term -20 if the follower's log contradicts the history.
+  /** Answered like `sendHeartBeat`, or with the term -20 if the follower's log contradicts the history. */
   cluster.HeartBeatResponse checkLog(1: CheckLogRequest request)
 
   ProposeAnswer propose(1: ProposeRequest request)
 
-  // What must be applied before a read that starts now; `deadline_ms` is the time that is left.
+  /** What must be applied before a read that starts now; `deadline_ms` is the time that is left. */
   ReadIndexAnswer readIndex(1: cluster.Node header, 2: i64 deadline_ms)
 
-  // The node `identifier` was removed: a hint, which it verifies by asking others.
+  /** The node `identifier` was removed: a hint, which it verifies by asking others. */
   void exile(1: i32 identifier)
 
-  // From format 3 on, each node calls both ports of all others once a second.
+  /** From format 3 on, each node calls both ports of all others once a second. */
   Links probe(1: Links own)
 
   NodeReport report()
 
-  // From format 6 on: the identifiers with which a new node gets the best place for its zone. `addNode` answers
-  // IDENTIFIER_CONFLICT for a worse one. Of the introduction, only node, zone and replaces count.
+  /**
+   * From format 6 on: the identifiers with which a new node gets the best place for its zone. `addNode` answers
+   * IDENTIFIER_CONFLICT for a worse one. Of the introduction, only node, zone and replaces count.
+   */
   IdentifierRange findPlace(1: Introduction introduction)
 
-  // How many members each data group should have, from 1 to the number of nodes. Answered when it is in the meta log; the
-  // groups follow. Who may call removeNode may call it.
+  /**
+   * How many members each data group should have, from 1 to the number of nodes. Answered when it is in the meta log; the
+   * groups follow. Who may call removeNode may call it.
+   */
   void setReplicas(1: i32 count)
 
-  // Gives the main account a new password, and returns its name. Only for callers that know the cluster's secret.
+  /** Gives the main account a new password, and returns its name. Only for callers that know the cluster's secret. */
   string resetPassword(1: string password)
 }
 
-// Served on the data port; the methods of MetaExtension, and what queries ask of a data group.
+/** Served on the data port; the methods of MetaExtension, and what queries ask of a data group. */
 service DataExtension extends cluster.TSDataService {
   HelloAnswer hello(1: HelloRequest request)
 
-  // The caller's proof, behind `hello`; only then the other calls of this extension are served.
+  /** The caller's proof, behind `hello`; only then the other calls of this extension are served. */
   void prove(1: binary proof)
   i64 vote(1: cluster.ElectionRequest request, 2: bool preVote, 3: bool handover)
   i64 timeoutNow(1: i64 term, 2: cluster.Node leader, 3: cluster.Node header, 4: HandOverCondition condition)
@@ -351,59 +432,70 @@ service DataExtension extends cluster.TSDataService {
   RowsAnswer openRows(1: OpenRowsRequest request)
   RowsAnswer fetchRows(1: FetchRowsRequest request)
 
-  // From format 5 on: a page of devices (payloads.md). The node keeps nothing open.
+  /** From format 5 on: a page of devices (payloads.md). The node keeps nothing open. */
   binary scanGroup(1: ScanGroupRequest request)
 
-  // From format 5 on: the points of the first series, as many as fit into a response.
+  /** From format 5 on: the points of the first series, as many as fit into a response. */
   binary lastPoints(1: LastPointsRequest request)
 
-  // Since format 6. The result is empty if the group has nothing of the database.
+  /** Since format 6. The result is empty if the group has nothing of the database. */
   binary changedTimes(1: ChangedTimesRequest request)
 
-  // The open queries of the node's clients: those of `user`, or of all if it is empty, and the one with this id, or any if
-  // it is empty. With `kill` they are stopped.
+  /**
+   * The open queries of the node's clients: those of `user`, or of all if it is empty, and the one with this id, or any if
+   * it is empty. With `kill` they are stopped.
+   */
   list<RunningQuery> runningQueries(1: string user, 2: string id, 3: bool kill)
 
-  // From format 5 on: the writes that the node has refused lately. Those of one user, or of all if `user` is empty.
+  /** From format 5 on: the writes that the node has refused lately. Those of one user, or of all if `user` is empty. */
   list<RefusedWrite> refusedWrites(1: string user, 2: binary identity)
 
-  // Everything a member has applied of its group, up to entry `atLeast` or further, for a member whose files are damaged:
-  // the bytes of `sendSnapshot`, whose files may be read by `readFile`. From format 5 on, `committed` is what the caller
-  // has committed. The member commits that, too, because it may have no leader without the caller.
+  /**
+   * Everything a member has applied of its group, up to entry `atLeast` or further, for a member whose files are damaged:
+   * the bytes of `sendSnapshot`, whose files may be read by `readFile`. From format 5 on, `committed` is what the caller
+   * has committed. The member commits that, too, because it may have no leader without the caller.
+   */
   binary offerStore(1: cluster.Node header, 2: i64 atLeast, 3: CommittedHistory committed)
 
-  // From format 5 on: what the node's replica has committed, or had when it was dropped.
+  /** From format 5 on: what the node's replica has committed, or had when it was dropped. */
   CommittedHistory committedHistory(1: cluster.Node header)
 
-  // The caller, a member of the group `header`, has less room on its disk than it wants to keep.
+  /** The caller, a member of the group `header`, has less room on its disk than it wants to keep. */
   void nearlyFull(1: cluster.Node header)
 
-  // The content of a slot move, from the group `header` that is its source or target; with `fenced` only from a member
-  // that has applied the fence. A member with an install of the move in its log answers with that entry's content. From
-  // format 5 on, `digest` chooses the entry: it is the SHA-256 of the content.
+  /**
+   * The content of a slot move, from the group `header` that is its source or target; with `fenced` only from a member
+   * that has applied the fence. A member with an install of the move in its log answers with that entry's content. From
+   * format 5 on, `digest` chooses the entry: it is the SHA-256 of the content.
+   */
   PullMoveAnswer pullMove(1: cluster.Node header, 2: i64 move, 3: bool fenced, 4: binary digest)
 }
 
-// The answer to a query. With `isAll` its page has all rows and the query is over: there is nothing to fetch or to close.
+/** The answer to a query. With `isAll` its page has all rows and the query is over: there is nothing to fetch or to close. */
 struct QueryAnswer {
   1: required rpc.TSExecuteStatementResp answer
   2: required bool isAll
-  3: optional list<string> types  // of the columns as today's clients know them, such as BLOB; absent if `answer` has the same
-  4: optional i32 errorKind  // if `answer` is an error that has a kind, such as 103 for the time limit of queries
+  /** of the columns as today's clients know them, such as BLOB; absent if `answer` has the same */
+  3: optional list<string> types
+  /** if `answer` is an error that has a kind, such as 103 for the time limit of queries */
+  4: optional i32 errorKind
 }
 
-// Rows of many devices by column, with typed values. Rows of one device keep their order within a block only.
+/** Rows of many devices by column, with typed values. Rows of one device keep their order within a block only. */
 struct InsertBlocksRequest {
   1: required i64 sessionId
-  2: required list<binary> blocks  // BLOCK plans (payloads.md) of the database `root`: their devices may be of any
+  /** BLOCK plans (payloads.md) of the database `root`: their devices may be of any */
+  2: required list<binary> blocks
 }
 
 struct InsertBlocksAnswer {
-  1: required rpc.TSStatus status  // 200 when all rows were written, else the first refusal
-  2: required list<RefusedRows> refused  // `plan` is 0; positions go on from one block to the next
+  /** 200 when all rows were written, else the first refusal */
+  1: required rpc.TSStatus status
+  /** `plan` is 0; positions go on from one block to the next */
+  2: required list<RefusedRows> refused
 }
 
-// Below `path` the levels of device paths stand for these tags.
+/** Below `path` the levels of device paths stand for these tags. */
 struct PathKeys {
   1: required string path
   2: required list<string> keys
@@ -411,14 +503,18 @@ struct PathKeys {
 
 struct TagKeysAnswer {
   1: required rpc.TSStatus status
-  2: required list<PathKeys> found  // of the path and all paths below it
+  /** of the path and all paths below it */
+  2: required list<PathKeys> found
 }
 
 struct ClaimedTagKeys {
   1: required rpc.TSStatus status
-  2: required i64 version  // changes whenever any tag keys change; never 0
-  3: optional list<PathKeys> found  // of the database; left out if the caller has this version
-  4: required bool separatesPolicies  // false for a database of a release in which retention policies shared their series
+  /** changes whenever any tag keys change; never 0 */
+  2: required i64 version
+  /** of the database; left out if the caller has this version */
+  3: optional list<PathKeys> found
+  /** false for a database of a release in which retention policies shared their series */
+  4: required bool separatesPolicies
 }
 
 struct SchemaVersionAnswer {
@@ -428,95 +524,127 @@ struct SchemaVersionAnswer {
 
 struct DevicesAnswer {
   1: required rpc.TSStatus status
-  2: optional binary devices  // a list of devices (payloads.md)
+  /** a list of devices (payloads.md) */
+  2: optional binary devices
 }
 
 struct ScanAnswer {
   1: required rpc.TSStatus status
-  2: optional list<i32> positions  // of the page's devices in the request, ascending; the first is 0
-  3: optional binary page  // a page of devices (payloads.md)
-  4: optional bool isFull  // the page ended because of its size
+  /** of the page's devices in the request, ascending; the first is 0 */
+  2: optional list<i32> positions
+  /** a page of devices (payloads.md) */
+  3: optional binary page
+  /** the page ended because of its size */
+  4: optional bool isFull
 }
 
 struct CatalogAnswer {
-  1: required binary state  // a snapshot of the meta group
-  2: required list<string> nodes  // client ports, as HOST:PORT
-  3: optional map<string, i64> createdAt  // before format 5: the index in the meta log that created a database, if known
+  /** a snapshot of the meta group */
+  1: required binary state
+  /** client ports, as HOST:PORT */
+  2: required list<string> nodes
+  /** before format 5: the index in the meta log that created a database, if known */
+  3: optional map<string, i64> createdAt
 }
 
 struct OfferAnswer {
   1: required i32 node
-  2: required binary snapshot  // as from offerStore
+  /** as from offerStore */
+  2: required binary snapshot
 }
 
-// Something that went wrong in a job.
+/** Something that went wrong in a job. */
 struct JobIncident {
   1: required string text
   2: required i64 ageMs
 }
 
-// What a long-running client says of itself. A word has up to 32 lower-case letters, digits or underscores, and begins
-// with a letter. Texts are cut to 400 characters. An optional field that is absent keeps its value from the last report.
+/**
+ * What a long-running client says of itself. A word has up to 32 lower-case letters, digits or underscores, and begins
+ * with a letter. Texts are cut to 400 characters. An optional field that is absent keeps its value from the last report.
+ */
 struct JobStatus {
-  1: required string kind  // a word, such as mqtt
-  2: required string name  // up to 128 characters
-  3: required i64 intervalMs  // up to a day; the job is silent after three intervals without a report
-  4: required i32 state  // 0: working; 1: waiting; 2: stopped; 3: finished, so it is never silent
-  5: required string reason  // why it waits or has stopped; may be empty
-  6: required map<string, i64> counts  // by up to 16 words
-  7: optional i64 progress  // the time up to which its work is done, in the unit of the times of points
-  8: optional JobIncident lastFault  // it has cost no data
-  9: optional JobIncident lastDrop  // the job gave up data
+  /** a word, such as mqtt */
+  1: required string kind
+  /** up to 128 characters */
+  2: required string name
+  /** up to a day; the job is silent after three intervals without a report */
+  3: required i64 intervalMs
+  /** 0: working; 1: waiting; 2: stopped; 3: finished, so it is never silent */
+  4: required i32 state
+  /** why it waits or has stopped; may be empty */
+  5: required string reason
+  /** by up to 16 words */
+  6: required map<string, i64> counts
+  /** the time up to which its work is done, in the unit of the times of points */
+  7: optional i64 progress
+  /** it has cost no data */
+  8: optional JobIncident lastFault
+  /** the job gave up data */
+  9: optional JobIncident lastDrop
 }
 
 struct PipeAnswer {
   1: required rpc.TSStatus status
   2: optional binary body
-  3: optional bool isFinal  // with an error: the pipe cannot go on until a person has decided something
+  /** with an error: the pipe cannot go on until a person has decided something */
+  3: optional bool isFinal
 }
 
-// Served on the client port.
+/** Served on the client port. */
 service ClientExtension extends rpc.TSIService {
-  // Lets a client that knows one client port find the cluster's other ports; needs a session.
+  /** Lets a client that knows one client port find the cluster's other ports; needs a session. */
   NodeReport report(1: i64 sessionId)
 
-  // The report without names of databases, for monitoring; needs no session. With `confirm` the node first asks the
-  // leader of the meta group to confirm that it leads, which takes a majority.
+  /**
+   * The report without names of databases, for monitoring; needs no session. With `confirm` the node first asks the
+   * leader of the meta group to confirm that it leads, which takes a majority.
+   */
   NodeReport health(1: bool confirm)
 
-  // Whether `root` can log in with the password `root`. Needs no session, and does not count as a failed login.
+  /** Whether `root` can log in with the password `root`. Needs no session, and does not count as a failed login. */
   bool hasDefaultPassword()
 
-  // As executeQueryStatement; saves the call that finds out that a short answer was all.
+  /** As executeQueryStatement; saves the call that finds out that a short answer was all. */
   QueryAnswer query(1: rpc.TSExecuteStatementReq request)
 
-  // Write blocks; each row is written or refused by itself.
+  /** Write blocks; each row is written or refused by itself. */
   InsertBlocksAnswer insertBlocks(1: InsertBlocksRequest request)
 
-  // Adds a request of the session's user to SHOW REFUSED WRITES. A gateway names its client in `forwarded`, as at a login.
+  /**
+   * Adds a request of the session's user to SHOW REFUSED WRITES. A gateway names its client in `forwarded`, as at a login.
+   */
   void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded)
 
-  // From format 6 on: enters a job of the session's user in SHOW JOBS, or renews it. Needs no privilege.
+  /** From format 6 on: enters a job of the session's user in SHOW JOBS, or renews it. Needs no privilege. */
   rpc.TSStatus reportJob(1: i64 sessionId, 2: JobStatus status)
 
-  // The tag keys that are known. With `keys`, the devices below the path get them first, unless there are as many.
+  /** The tag keys that are known. With `keys`, the devices below the path get them first, unless there are as many. */
   TagKeysAnswer tagKeys(1: i64 sessionId, 2: string path, 3: list<string> keys)
 
-  // As tagKeys, for many paths in a database. Claims that tagKeys would refuse are ignored. Asks no other node unless a
-  // claim is new, so a gateway can check its cache before each write.
+  /**
+   * As tagKeys, for many paths in a database. Claims that tagKeys would refuse are ignored. Asks no other node unless a
+   * claim is new, so a gateway can check its cache before each write.
+   */
   ClaimedTagKeys claimTagKeys(1: i64 sessionId, 2: string database, 3: list<PathKeys> claims, 4: i64 knownVersion)
 
-  // From format 5 on. `pattern` matches series as in the current dialect. Only series that the user may read count.
-  // The version changes with series, databases, tag keys and the user's grants, and is the same on all nodes.
+  /**
+   * From format 5 on. `pattern` matches series as in the current dialect. Only series that the user may read count.
+   * The version changes with series, databases, tag keys and the user's grants, and is the same on all nodes.
+   */
   SchemaVersionAnswer schemaVersion(1: i64 sessionId, 2: string pattern)
   DevicesAnswer listDevices(1: i64 sessionId, 2: string pattern)
 
-  // From format 5 on: rows of the first device and of some others. The node keeps nothing open. The client asks again for
-  // the devices that were not read, and first for the last one of the page if that has a time to resume at.
+  /**
+   * From format 5 on: rows of the first device and of some others. The node keeps nothing open. The client asks again for
+   * the devices that were not read, and first for the last one of the page if that has a time to resume at.
+   */
   ScanAnswer scanDevices(1: i64 sessionId, 2: DeviceScan scan)
 
-  // From format 6 on, for the sender of a pipe. Each one may be repeated. docs/internals/pipes.md says what they do, and
-  // docs/internals/wire/payloads.md has the bytes.
+  /**
+   * From format 6 on, for the sender of a pipe. Each one may be repeated. docs/internals/pipes.md says what they do, and
+   * docs/internals/wire/payloads.md has the bytes.
+   */
   PipeAnswer pipeView(1: i64 sessionId, 2: string database, 3: string name, 4: bool creates)
   PipeAnswer pipeStep(1: i64 sessionId, 2: binary step)
   PipeAnswer pipeSchema(1: i64 sessionId, 2: binary database, 3: binary knownDigest)
@@ -525,25 +653,27 @@ service ClientExtension extends rpc.TSIService {
   PipeAnswer pipeRows(1: i64 sessionId, 2: binary sender, 3: binary rows)
   PipeAnswer pipeRemovals(1: i64 sessionId, 2: binary sender, 3: binary removals)
 
-  // For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
-  // `bucket` and `groupLimit` are for spread databases, and may be absent.
+  /**
+   * For backup, restore and publish. Each one may be repeated. services/backups.py says who may call them.
+   * `bucket` and `groupLimit` are for spread databases, and may be absent.
+   */
   CatalogAnswer backupCatalog(1: i64 sessionId)
   OfferAnswer backupOffer(1: i64 sessionId, 2: string database, 3: i32 preferredNode, 4: i32 bucket)
   binary backupRead(1: i64 sessionId, 2: i32 node, 3: string path, 4: i64 offset)
   void backupStep(1: i64 sessionId, 2: binary step, 3: i32 groupLimit)
   void restorePlans(1: i64 sessionId, 2: string source, 3: list<binary> plans)
-  // Since format 5. Creates a live database and series in it, if they are missing. Returns those that get no alias.
+  /** Since format 5. Creates a live database and series in it, if they are missing. Returns those that get no alias. */
   list<string> mergeSchema(
     1: i64 sessionId, 2: string database, 3: list<binary> plans, 4: i32 groupLimit, 5: bool isDryRun)
 }
 
-// What tells clients apart in their openSession: with a client_protocol of 0 they speak rpc.thrift, else client.thrift.
+/** What tells clients apart in their openSession: with a client_protocol of 0 they speak rpc.thrift, else client.thrift. */
 struct Opening {
   1: optional i32 client_protocol
   5: optional map<string, string> configuration
 }
 
-// Reads the first call of a connection. Nobody serves it.
+/** Reads the first call of a connection. Nobody serves it. */
 service ClientOpening {
   void openSession(1: Opening request)
 }

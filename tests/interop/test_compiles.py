@@ -1,22 +1,67 @@
-"""What the examples of test_thrift_examples.py do not show: Apache's compiler takes each file in its strict mode."""
+"""What the examples of test_thrift_examples.py do not show: Apache's compiler makes usable files in every language."""
 
+import re
 import shutil
 import subprocess
 
 import pytest
 
-from iotdb_cluster.wire.idl import thrift_directory
+from iotdb_cluster.wire.idl import SERVICES, thrift_directory
 
 pytestmark = pytest.mark.process
 
 FILES = ["rpc.thrift", "cluster.thrift", "extension.thrift"]
 """Each may include only those before it, so that the mirrored files work without our extension."""
 
+DOCUMENTATION_GENERATORS = {"html", "markdown"}
+"""They write an index, and that of the last file lists all three."""
 
-@pytest.mark.parametrize("language", ["java", "py", "go", "js:node", "cpp"])
+
+def code_generators():
+    usage = subprocess.run(["thrift", "--help"], capture_output=True, text=True, timeout=60, check=False)
+    return set(re.findall(r"^  (\w+) \(", usage.stdout + usage.stderr, re.MULTILINE)) - DOCUMENTATION_GENERATORS
+
+
+def generate(generator, name, directory):
+    """The content of the files that a generator writes for one file of the IDL, by their paths."""
+    output = directory / generator / name
+    output.mkdir(parents=True)
+    command = ["thrift", "--gen", generator, "-out", output, thrift_directory() / name]
+    subprocess.run(command, capture_output=True, timeout=60, check=True)
+    return {str(path.relative_to(output)): path.read_text() for path in output.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("language", ["java", "py", "go", "js:node", "cpp", "perl"])
 def test_each_file_compiles_without_a_warning(language, tmp_path):
     for name in FILES:
         shutil.copy(thrift_directory() / name, tmp_path)
         command = ["thrift", "-strict", "--gen", language, name]
         done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
         assert (0, "") == (done.returncode, done.stderr + done.stdout), name
+
+
+def test_no_generator_overwrites_what_it_wrote_for_another_file(tmp_path):
+    generators = code_generators()
+    assert {"perl", "php", "rb"} < generators
+    overwritten = []
+    for generator in sorted(generators):
+        written = {}
+        for name in FILES:
+            for path, content in generate(generator, name, tmp_path).items():
+                if written.setdefault(path, content) != content:
+                    overwritten.append((generator, path))
+    assert [] == overwritten
+
+
+@pytest.mark.parametrize("language", ["java", "py", "go", "cpp", "netstd", "php"])
+def test_the_comments_reach_the_generated_code(language, tmp_path):
+    code = "".join(generate(language, "cluster.thrift", tmp_path).values())
+    assert "Removes a node, dead or alive." in code
+
+
+def test_each_mirrored_method_has_a_doc_comment():
+    text = "".join((thrift_directory() / name).read_text() for name in ("rpc.thrift", "cluster.thrift"))
+    methods = {
+        name for service in ("TSIService", "TSMetaService", "TSDataService") for name in SERVICES[service].methods
+    }
+    assert methods == set(re.findall(r"\*/\n  \S+ (\w+)\(", text))

@@ -22,7 +22,7 @@ class Citation(NamedTuple):
 
 def as_one_line(text):
     """A citation may continue on the next line of a docstring or a comment."""
-    return re.sub(r"\n\s*(?:# |// )?", " ", text)
+    return re.sub(r"\n\s*(?:# |// |\* )?", " ", text)
 
 
 def citations_in(text):
