@@ -38,4 +38,4 @@ class DevicePage:
     times: Times
     columns: Mapping[ColumnKey, Column]
     resume: int | None = None
-    """The last of the devices may have more rows, from this time on."""
+    """The last of the devices may have more rows, from this time on. With an aggregation, all devices may."""
