@@ -43,7 +43,7 @@ def decode_entry(entry: Entry) -> Change:
     """
     try:
         match entry.kind:
-            case EntryKind.PLAN_3 | EntryKind.PLAN_4 | EntryKind.PLAN_5 | EntryKind.PLAN_6:
+            case EntryKind.PLAN_3 | EntryKind.PLAN_4 | EntryKind.PLAN_5 | EntryKind.PLAN_6 | EntryKind.PLAN_7:
                 slots, body = named_slots(entry.body)
                 generations, offset = named_generations(body)
                 return routed(slots, generations, decode_plan(body, offset))

@@ -18,10 +18,17 @@ FORMAT_3 = 3
 FORMAT_4 = 4
 FORMAT_5 = 5
 FORMAT_6 = 6
+FORMAT_7 = 7
 
-NEWEST_FORMAT = FORMAT_6
+NEWEST_FORMAT = FORMAT_7
 
-FIRST_RELEASES: Mapping[int, str] = {FORMAT_3: "0.2.0", FORMAT_4: "0.3.0", FORMAT_5: "0.4.0", FORMAT_6: "0.5.0"}
+FIRST_RELEASES: Mapping[int, str] = {
+    FORMAT_3: "0.2.0",
+    FORMAT_4: "0.3.0",
+    FORMAT_5: "0.4.0",
+    FORMAT_6: "0.5.0",
+    FORMAT_7: "0.6.0",
+}
 """The first release that reads each format."""
 
 

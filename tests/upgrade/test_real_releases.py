@@ -72,7 +72,14 @@ def assert_nothing_is_lost(machine, writers):
 
 @pytest.mark.parametrize(
     ("number", "version", "commit"),
-    [(2, "0.1.0", None), (3, "0.2.0", None), (4, "0.3.0", RELEASE_0_3_0), (4, "0.3.2", None), (5, "0.4.0", None)],
+    [
+        (2, "0.1.0", None),
+        (3, "0.2.0", None),
+        (4, "0.3.0", RELEASE_0_3_0),
+        (4, "0.3.2", None),
+        (5, "0.4.0", None),
+        (6, "0.5.0", None),
+    ],
 )
 def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
     old = Release.unpacked(number, tmp_path, commit)
