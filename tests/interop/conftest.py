@@ -7,7 +7,7 @@ from tests.selection import required_markers
 
 __all__ = ["http", "node", "session"]
 
-LIBRARIES = {"test_influxdb_clients.py": "influxdb", "test_postgres_clients.py": "sqlalchemy"}
+LIBRARIES = {"test_influxdb_clients.py": "influxdb", "test_odbc.py": "pyodbc", "test_postgres_clients.py": "sqlalchemy"}
 
 
 def pytest_ignore_collect(collection_path, config):

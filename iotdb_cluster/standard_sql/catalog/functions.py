@@ -21,7 +21,7 @@ _DEFINITIONS = (
     *("function_result", "function_arguments"),
 )
 _SIZES = ("pg_total_relation_size", "pg_table_size", "pg_relation_size", "pg_indexes_size", "pg_database_size")
-_PRIVILEGES = ("table", "column", "any_column", "schema", "database")
+_PRIVILEGES = ("table", "column", "any_column", "schema", "database", "function")
 
 _TEMPLATES = {
     "format_type": TYPE_NAME,

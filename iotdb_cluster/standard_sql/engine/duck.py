@@ -2,7 +2,9 @@
 
 import re
 import tempfile
+from collections.abc import Iterable
 from dataclasses import dataclass
+from difflib import get_close_matches
 from pathlib import Path
 
 import duckdb
@@ -88,6 +90,9 @@ _OWN_MESSAGES = {
     SqlState.OUT_OF_MEMORY: "the query needs more memory than a connection may use: select fewer rows or columns",
 }
 """DuckDB's messages for these states recommend settings that users cannot change."""
+
+_UNKNOWN_COLUMN = re.compile(r'(?:Referenced column|does not have a column named) "(.*?)"')
+_UNKNOWN_FUNCTION = re.compile(r"Function with name (.*) does not exist")
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,13 +180,33 @@ def _cast_for(kind: DuckDBPyType) -> str | None:
     return _WIDER_TYPES.get(kind.id, "VARCHAR")
 
 
-def error_of(error: BaseException) -> PgError:
-    """Convert an error of DuckDB. While rows stream, pyarrow reports it with only its text."""
+def error_of(error: BaseException, columns: Iterable[str] = ()) -> PgError:
+    """Convert an error of DuckDB. While rows stream, pyarrow reports it with only its text.
+
+    `columns` are all those of the query's tables. DuckDB cannot suggest them, because it gets only those that are used.
+    """
     kind, _, message = str(error).partition(" Error: ")
     error_class = getattr(duckdb, kind.title().replace(" ", "") + "Exception", type(error))
     # The rest quotes the translated statement, which the user has not written.
     message = re.split(r"\n+LINE \d+:|\n\s*Candidate (?:functions|macros)", message or kind)[0]
     for known_class, pattern, state in _STATES:
         if issubclass(error_class, known_class) and re.search(pattern, message):
-            return PgError(state, _OWN_MESSAGES.get(state, message))
+            return PgError(state, _OWN_MESSAGES.get(state) or _with_own_hint(message, columns))
     return PgError(SqlState.INTERNAL_ERROR, message)
+
+
+def _with_own_hint(message: str, columns: Iterable[str]) -> str:
+    """DuckDB always suggests a name, however different it is."""
+    first_line, _, hint = message.partition("\n")
+    suggested = re.findall(r'"(.*?)"', hint)
+    if unknown := _UNKNOWN_COLUMN.search(first_line):
+        return f'column "{unknown[1]}" does not exist{_suggestion(unknown[1], [*columns, *suggested])}'
+    if unknown := _UNKNOWN_FUNCTION.search(first_line):
+        return f"function {unknown[1]} does not exist{_suggestion(unknown[1], suggested)}"
+    return message
+
+
+def _suggestion(written: str, names: Iterable[str]) -> str:
+    others = {name.lower(): name for name in names if name.lower() != written.lower()}
+    close = get_close_matches(written.lower(), others, 1)
+    return f': did you mean "{others[close[0]]}"?' if close else ""

@@ -261,7 +261,8 @@ class Engine:
             cause = statement.scan_error if statement else None
             if isinstance(cause, ClusterError):
                 raise pg_error_of(cause) from None
-            raise error_of(cause or error) from cause or error
+            columns = (name for table in self._resolved.values() for name in table.schema.names)
+            raise error_of(cause or error, columns) from cause or error
         except SqlglotError as error:
             raise PgError(SqlState.FEATURE_NOT_SUPPORTED, str(error)) from None
         except RecursionError:

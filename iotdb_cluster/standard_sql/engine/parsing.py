@@ -125,6 +125,7 @@ def _check_only_reads(tree: exp.Expr) -> None:
 
 
 def _prepared(tokens: Sequence[Token]) -> list[Token]:
+    _rename_position_calls(tokens)
     prepared = list(_unqualified(tokens))
     _check_interval_fields(prepared)
     for token, following in pairwise(prepared):
@@ -137,6 +138,14 @@ def _prepared(tokens: Sequence[Token]) -> list[Token]:
             # In a query, this can only be the name of a column. Metabase has one.
             following.token_type = TokenType.VAR
     return prepared
+
+
+def _rename_position_calls(tokens: Sequence[Token]) -> None:
+    """In quotes or after its schema, `position(string, part)` is `strpos`. sqlglot would swap its arguments."""
+    for previous, name, following in zip(tokens, tokens[1:], tokens[2:], strict=False):
+        is_plain_name = name.token_type is TokenType.IDENTIFIER or previous.token_type is TokenType.DOT
+        if is_plain_name and _word(name) == "POSITION" and following.token_type is TokenType.L_PAREN:
+            name.text = "strpos"
 
 
 def _check_interval_fields(tokens: Sequence[Token]) -> None:

@@ -63,6 +63,11 @@ def _fetch(node: exp.Fetch) -> exp.Expr:
     return node
 
 
+def _json_aggregate(node: exp.JSONArrayAgg) -> exp.Expr:
+    """sqlglot renames the function, so DuckDB's error would have a name that the user has not written."""
+    raise PgError(SqlState.UNDEFINED_FUNCTION, "function json_agg does not exist: use to_json(array_agg(value))")
+
+
 def _column(node: exp.Column, types: Types) -> exp.Expr:
     """`works.press.time`. A table keeps its name as an alias, which has no schema."""
     spellings = sorted({output.name for output in next(types.scopes.candidates(node), ())})
@@ -76,6 +81,12 @@ def _column(node: exp.Column, types: Types) -> exp.Expr:
 
 
 RULES = Rules(
-    nodes={exp.EQ: _equality, exp.NEQ: _equality, exp.Fetch: _fetch, exp.Is: _null_test},
+    nodes={
+        exp.EQ: _equality,
+        exp.NEQ: _equality,
+        exp.Fetch: _fetch,
+        exp.Is: _null_test,
+        exp.JSONArrayAgg: _json_aggregate,
+    },
     typed={exp.Column: _column, exp.Union: _recursion},
 )

@@ -43,8 +43,8 @@ def named_arguments(node: exp.Anonymous, names: Sequence[str]) -> dict[str, exp.
 
 
 def string_in(node: exp.Expr) -> str | None:
-    """The text of a string constant, which may be cast to text."""
+    """The text of a string constant in any kind of quotes, which may be cast to text."""
     node = without_parentheses(node)
     if isinstance(node, exp.Cast) and node.to.is_type(*exp.DataType.TEXT_TYPES):
         return string_in(node.this)
-    return node.name if node.is_string else None
+    return node.name if node.is_string or isinstance(node, exp.RawString | exp.ByteString) else None

@@ -53,6 +53,16 @@ def _regular_expression(node: exp.Expr) -> exp.Expr:
     return node
 
 
+def _replacement(node: exp.RegexpReplace) -> exp.Expr:
+    """sqlglot recognizes the flags only without a cast, and postgres_fdw casts every string."""
+    for key in ("position", "modifiers"):
+        argument = node.args.get(key)
+        if isinstance(argument, exp.Cast) and (flags := string_in(argument)) is not None:
+            node.set(key, None)
+            node.set("modifiers", exp.Literal.string(flags))
+    return _regular_expression(node)
+
+
 def _all_matches(*arguments: exp.Expr) -> exp.Expr:
     raise unsupported("regexp_matches is not supported: use ~ to test, or substring(s FROM 'pattern') to extract")
 
@@ -82,7 +92,9 @@ RULES = Rules(
         exp.ILike: _like,
         exp.SimilarTo: _similar_to,
         exp.Substring: _substring,
-        **dict.fromkeys((exp.RegexpLike, exp.RegexpILike, exp.RegexpReplace), _regular_expression),
+        exp.RegexpLike: _regular_expression,
+        exp.RegexpILike: _regular_expression,
+        exp.RegexpReplace: _replacement,
     },
     functions={
         ("substr", 2): lambda text, start: _substring(exp.Substring(this=text, start=start)),

@@ -9,7 +9,7 @@ from iotdb_cluster.standard_sql.engine.meanings import type_names
 from iotdb_cluster.standard_sql.engine.meanings.constants import typed_constant
 from iotdb_cluster.standard_sql.engine.meanings.expression_types import Types, is_untyped
 from iotdb_cluster.standard_sql.engine.meanings.rules import NUMBER, Rules, named_arguments, string_in, unsupported
-from iotdb_cluster.standard_sql.engine.meanings.time_formats import strftime_format
+from iotdb_cluster.standard_sql.engine.meanings.time_formats import formatted_time, parsed_time
 from iotdb_cluster.standard_sql.engine.meanings.time_literals import checked_zone
 from iotdb_cluster.standard_sql.engine.templates import (
     call,
@@ -185,13 +185,13 @@ def _dates_as_instants(node: exp.Expr, types: Types) -> exp.Expr:
     return node
 
 
-def _format(node: exp.Expr) -> exp.Expr:
+def _format(node: exp.Expr) -> str:
     text = string_in(node)
     if text is None:
         raise unsupported("the format of a time must be a constant")
     if re.fullmatch(r"(FM)?[.,DGS ]*[09][09.,DGS ]*", text):
         raise unsupported("to_char formats only times: use round(value, digits) for a number")
-    return exp.Literal.string(strftime_format(text))
+    return text
 
 
 def _at_time_zone(node: exp.AtTimeZone) -> exp.Expr:
@@ -232,9 +232,9 @@ RULES = Rules(
         ("date_bin", 3): _date_bin,
         ("timezone", 2): lambda zone, time: call("timezone", checked_zone(zone), time),
         ("make_timestamptz", 7): lambda *parts: call("make_timestamptz", *parts[:6], checked_zone(parts[6])),
-        ("to_char", 2): lambda time, text: call("strftime", time, _format(text)),
-        ("to_date", 2): lambda value, text: cast(call("strptime", value, _format(text)), "DATE"),
-        ("to_timestamp", 2): lambda value, text: cast(call("strptime", value, _format(text)), "TIMESTAMPTZ"),
+        ("to_char", 2): lambda time, text: formatted_time(time, _format(text)),
+        ("to_date", 2): lambda value, text: cast(parsed_time(value, _format(text)), "DATE"),
+        ("to_timestamp", 2): lambda value, text: cast(parsed_time(value, _format(text)), "TIMESTAMPTZ"),
     },
     typed={
         exp.Add: _sum_or_difference,

@@ -17,7 +17,7 @@ _NODES = {kind: rule for rules in _ALL for kind, rule in rules.nodes.items()}
 _FUNCTIONS = {signature: rule for rules in _ALL for signature, rule in rules.functions.items()}
 _TYPED = {key: rule for rules in _ALL for key, rule in rules.typed.items()}
 
-_RECIPES = {
+_TIMESCALE_RECIPES = {
     **dict.fromkeys(("time_bucket_gapfill", "locf", "interpolate"), "Filling gaps"),
     "time_weight": "A time-weighted mean",
     "counter_agg": "A counter's increase",
@@ -25,6 +25,13 @@ _RECIPES = {
     "percentile_agg": "Percentiles",
 }
 """Functions of TimescaleDB, and the headings of the recipes that replace them."""
+
+_IOTDB_RECIPES = {
+    "time_weighted_avg": "A time-weighted mean",
+    "time_weighted_sum": "Energy from power",
+    "increase": "A counter's increase",
+    "time_in_state": "Time in each state",
+}
 
 _RENAMED = {"json_build_object": "json_object", "json_build_array": "json_array", "btrim": "trim"}
 
@@ -46,10 +53,15 @@ def _meaning_of(node: exp.Expr, types: Types) -> exp.Expr:
     if not isinstance(node, exp.Anonymous):
         return _NODES[type(node)](node) if type(node) in _NODES else node
     name = function_name(node)
-    if name in _RECIPES:
-        text = f'{name} is a function of TimescaleDB: use the recipe "{_RECIPES[name]}" in docs/standard-sql-recipes.md'
-        raise PgError(SqlState.UNDEFINED_FUNCTION, text)
+    _refuse_for_recipe(name)
     if (rule := _FUNCTIONS.get((name, len(node.expressions)))) is not None:
         return rule(*node.expressions)
     node.set("this", _RENAMED.get(name, name))
     return node
+
+
+def _refuse_for_recipe(name: str) -> None:
+    for origin, recipes in (("TimescaleDB", _TIMESCALE_RECIPES), ("IoTDB's SQL", _IOTDB_RECIPES)):
+        if name in recipes:
+            text = f'{name} is a function of {origin}: use the recipe "{recipes[name]}" in docs/standard-sql-recipes.md'
+            raise PgError(SqlState.UNDEFINED_FUNCTION, text)
