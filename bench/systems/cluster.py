@@ -9,6 +9,8 @@ from contextlib import ExitStack, chdir
 from pathlib import Path
 from unittest.mock import patch
 
+import psutil
+import psycopg
 import pyarrow as pa
 from numpy.typing import ArrayLike
 
@@ -75,6 +77,18 @@ class Cluster(System):
             return self.local.nodes[0].http_port
         return self.leader_of(database).client_port
 
+    def connect(self, database: str) -> psycopg.Connection:
+        """Connect to the PostgreSQL port of the first node. The cluster must run with gateways."""
+        node = self.local.nodes[0]
+        login = {"user": "root", "password": "root", "dbname": database, "options": "-c TimeZone=UTC"}
+        return psycopg.connect(host=node.ip, port=node.pg_port, autocommit=True, **login)
+
+    def sql_process_id(self) -> int:
+        """The process behind that port. It starts with the first connection."""
+        children = psutil.Process(self.local.nodes[0].pid).children(recursive=True)
+        (process,) = [each for each in children if "iotdb_cluster.standard_sql" in each.cmdline()]
+        return process.pid
+
     def report(self) -> Report:
         node = self.local.nodes[0]
         return wait_for(lambda: ask_report((node.ip, node.meta_port)), f"{node.name} responds")
@@ -126,6 +140,9 @@ class Cluster(System):
     def flush(self) -> None:
         """Write the points in memory to files, and wait for the compactions that follow."""
         self.session.execute("FLUSH")
+        self.wait_until_idle()
+
+    def wait_until_idle(self) -> None:
         idle_ms = IDLE_MS * len(self.local.nodes) * (1 if len(self.local.nodes) == 1 else 2)
         wait_for(lambda: self.cpu_ms(lambda: time.sleep(IDLE_S)) < idle_ms, "the nodes are idle", 3_600)
 

@@ -9,6 +9,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import urlopen
 
+import psycopg
+
 from bench.systems.system import Protocol, System, wait_for
 from bench.writers import LOOPBACK
 
@@ -87,11 +89,16 @@ class QuestDb(_Server):
             subprocess.run(["mvn", "-q", "-B", "dependency:get", "-Dtransitive=false", artifact], check=True)
         ports = dict(zip(("HTTP", "HTTP_MIN_NET", "LINE_TCP_NET", "PG_NET"), _free_ports(4), strict=True))
         self._port = ports["HTTP"]
+        self._pg_port = ports["PG_NET"]
         settings = {f"QDB_{name}_BIND_TO": f"{LOOPBACK}:{port}" for name, port in ports.items()}
         opens = ["--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-exports=java.base/jdk.internal.math=ALL-UNNAMED"]
         command = ["java", *opens, "-cp", str(jar), "io.questdb.ServerMain", "-d", str(self.directory)]
         self._spawn(command, "default-jre-headless", settings | {"QDB_TELEMETRY_ENABLED": "false"})
         wait_for(lambda: _http(self._port, "/exec?query=SELECT+1"), "QuestDB responds")
+
+    def connect(self) -> psycopg.Connection:
+        """Connect to its PostgreSQL port, with the login of a new installation."""
+        return psycopg.connect(host=LOOPBACK, port=self._pg_port, user="admin", password="quest", autocommit=True)
 
 
 class Etcd(_Server):

@@ -5,7 +5,6 @@ from contextlib import contextmanager
 from functools import partial
 
 import numpy as np
-import psutil
 import psycopg
 import pyarrow as pa
 from numpy.typing import ArrayLike, NDArray
@@ -103,12 +102,8 @@ def _insert(cluster: Cluster, table: str, values: Values, begin_ms: int, step_ms
 
 @contextmanager
 def _connected(cluster: Cluster) -> Iterator[tuple[Measure, psycopg.Connection]]:
-    node = cluster.local.nodes[0]
-    login = {"user": "root", "password": "root", "dbname": "plant"}
-    with psycopg.connect(host=node.ip, port=node.pg_port, autocommit=True, **login) as connection:
-        children = psutil.Process(node.pid).children(recursive=True)
-        (process,) = [each for each in children if "iotdb_cluster.standard_sql" in each.cmdline()]
-        yield partial(_least_cpu_ms, cluster, process.pid, connection), connection
+    with cluster.connect("plant") as connection:
+        yield partial(_least_cpu_ms, cluster, cluster.sql_process_id(), connection), connection
 
 
 def _least_cpu_ms(cluster: Cluster, pid: int, connection: psycopg.Connection, sql: str, expected: ArrayLike) -> float:

@@ -8,7 +8,7 @@ import pyarrow as pa
 import pytest
 
 from bench import page
-from bench.answers import check
+from bench.answers import check, check_rows
 from bench.summary import Headline
 from tests.project.pages import PROJECT
 
@@ -18,6 +18,14 @@ def test_a_wrong_answer_fails_the_run(values):
     check(pa.table({"Time": [5, 6], "s": [1.0, 2.0]}), [1, 2], "right")
     with pytest.raises(AssertionError, match="wrong"):
         check(pa.table({"s": values}), [1, 2], "wrong")
+
+
+@pytest.mark.parametrize("rows", [[("a", 1.0)], [("a", 1.0), ("b", 2.5)], [("a", 1.0), ("c", 2.0)]])
+def test_a_wrong_row_fails_the_run(rows):
+    expected = [("a", 1.0), ("b", 2.0)]
+    check_rows(expected[::-1], expected, "right")
+    with pytest.raises(AssertionError, match="wrong"):
+        check_rows(rows, expected, "wrong")
 
 
 ABOUT = {"version": "9.0", "measured_at": "2030-01-02T03:04", "cores": 2}
@@ -138,6 +146,8 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
     [
         "databases",
         "standard",
+        "everyday",
+        "small",
         "walk",
         "kinds",
         "commands",
