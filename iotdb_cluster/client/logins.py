@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Account:
-    """User name and password, and the time zone, the SQL dialect and TLS for each new login."""
+    """All that a session must tell a node again at each new login."""
 
     user: str
     password: str
@@ -41,6 +41,8 @@ class Account:
     tls: Tls | None = None
     configuration: Mapping[str, str] = field(default_factory=dict)
     """More entries for `openSession`."""
+    consistency: str | None = None
+    """The level of the last SET CONSISTENCY LEVEL. None leaves it to the node's setting."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,6 +205,8 @@ class Logins:
             asked_at_s = monotonic()
             check(_retryable(lambda: client.call("setTimeZone", (zone,), timeout_ms)))
             round_trip_s = monotonic() - asked_at_s
+            if account.consistency is not None:
+                _set_consistency(client, answer.sessionId, account.consistency, timeout_ms)
             precision = _precision_of(answer)
         except ClusterError:
             client.close()
@@ -211,6 +215,12 @@ class Logins:
         if has_others or len(self._addresses) > 1:
             client.is_alive = liveness_at(address, SERVICE, "getProperties", account.tls, round_trip_s)
         return Login(address, client, answer.sessionId, precision)
+
+
+def _set_consistency(client: ThriftClient, session_id: int, level: str, timeout_ms: int) -> None:
+    statement = f"SET CONSISTENCY LEVEL {level}"
+    request = structs.TSExecuteStatementReq(sessionId=session_id, statement=statement, statementId=0)
+    check(_retryable(lambda: client.call("executeStatement", (request,), timeout_ms)).status)
 
 
 def _precision_of(answer: Any) -> Precision:

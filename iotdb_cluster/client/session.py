@@ -27,7 +27,7 @@ from iotdb_cluster.client.tables.blocks import blocks_of
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
 from iotdb_cluster.columns.device_pages import Devices
-from iotdb_cluster.errors import WARNING, RemoteError, ValueRefused
+from iotdb_cluster.errors import WARNING, RemoteError, RowsRefused, ValueRefused
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.dialect import DIALECT_VARIABLE, SqlDialect
@@ -47,6 +47,8 @@ _DEVICE = "\0device"
 
 READING = frozenset({"SELECT", "SHOW", "COUNT", "LIST", "EXPLAIN"})
 """Statements that begin with these words are queries."""
+
+_SESSION_SETTINGS = frozenset({("SET", "TIME_ZONE"), ("SET", "CONSISTENCY")})
 
 _MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
 """A query with this word may be a SELECT INTO. No other query changes anything."""
@@ -422,21 +424,34 @@ class Session:
         A statement that may have had an effect is never retried, not even with `repeatable`: `INSERT ... VALUES(now(),
         ...)` would write a second row.
         """
-        words = first_words(sql)
-        if words[0] in READING:
+        if first_words(sql)[0] in READING:
             return self.query(sql, fetch_size=fetch_size)
         started = self._start(sql, fetch_size, is_query=False, repeatable=False)
         if started.first.answer.columns is None:
-            if words == ("SET", "TIME_ZONE"):
-                self._account.time_zone = self.get_time_zone()
+            self._keep_settings([sql])
             return None
         return Result(sql, fetch_size, lambda: started, self._zone, repeatable=False)
 
     def execute_batch(self, statements: Sequence[str]) -> None:
         """Run all statements in order, even if some fail. Raises `RowsRefused` with those that failed."""
         self.warning = None
-        if statements:
+        if not statements:
+            return
+        try:
             self.warning = _warning_in(self._sql.batch(statements))
+        except RowsRefused as refused:
+            self._keep_settings([sql for number, sql in enumerate(statements) if number not in refused.errors])
+            raise
+        self._keep_settings(statements)
+
+    def _keep_settings(self, statements: Sequence[str]) -> None:
+        """A node has run these statements. What they have set must also hold after a login at another node."""
+        for sql in statements:
+            if first_words(sql) in _SESSION_SETTINGS:
+                # Most programs never need the parser, which takes a while to import.
+                from iotdb_cluster.client.session_settings import keep_setting
+
+                keep_setting(self._account, sql)
 
     def paths(self, pattern: str = "root") -> list[str]:
         """The paths of all series that a prefix or pattern matches."""

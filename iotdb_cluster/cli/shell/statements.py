@@ -13,7 +13,7 @@ from iotdb_cluster.client.advice import hints_for, notes_for
 from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.script import COMMAND, first_of
-from iotdb_cluster.client.session import Session, first_words
+from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.import_export.exporter.formats import PARQUET, WRITERS
 from iotdb_cluster.import_export.guard import guarded_tables
@@ -78,8 +78,6 @@ class Statements:
         self._last_query = ""
         self._depth = 0
         self._paused_s = 0.0
-        self._consistency = ""
-        """The last SET CONSISTENCY LEVEL."""
         self._has_default_of_prompt = False
         """True while the dialect is the current one only because the prompt starts in it."""
 
@@ -90,11 +88,8 @@ class Statements:
             self._has_default_of_prompt = True
 
     def _switch_dialect(self, name: str | None) -> None:
-        """The session logs in again, which would lose its consistency level."""
         self._session.dialect = name
         self._has_default_of_prompt = False
-        if self._consistency:
-            self._session.execute(self._consistency)
 
     def run(self, text: str) -> None:
         position = 0
@@ -121,8 +116,6 @@ class Statements:
                 raise
             for note in notes_for(self._session, sql, found_nothing=rows == 0, columns=columns):
                 print(note, file=sys.stderr)
-            if first_words(sql) == ("SET", "CONSISTENCY"):
-                self._consistency = sql
 
     def _execute(self, sql: str) -> tuple[int, int] | tuple[None, None]:
         """Run a statement and show its result. Returns the numbers of rows and columns of a query."""
