@@ -28,6 +28,7 @@ CODES = {
     Kind.SET: 10,
     Kind.MAP: 11,
     Kind.STRUCT: 12,
+    Kind.UUID: 13,
 }
 KINDS = {code: kind for kind, code in CODES.items()} | {FALSE: Kind.BOOL}
 BITS = {Kind.BYTE: 8, Kind.I16: 16, Kind.I32: 32, Kind.I64: 64}

@@ -28,6 +28,8 @@ class Kind(IntEnum):
     MAP = 13
     SET = 14
     LIST = 15
+    UUID = 16
+    """No file of the IDL uses it, but an unknown field may."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,8 @@ T = TypeVar("T")
 METHOD_NAME_BYTES = 256
 """No method has a longer name. Refusals repeat the name, so it must be short."""
 
+UUID_BYTES = 16
+
 
 class Truncated(MalformedInput):
     """The bytes end before the message."""
@@ -181,6 +183,8 @@ class Walk(ABC):
             raise MalformedInput(f"nested deeper than {self.limits.depth}")
         if kind is Kind.STRING:
             yield from self.retried(lambda: self._skip_bytes(self.length()))
+        elif kind is Kind.UUID:
+            yield from self.retried(lambda: self._skip_bytes(UUID_BYTES))
         elif kind is Kind.STRUCT:
             number = 0
             while (header := (yield from self.retried(partial(self.field_header, number)))) is not None:

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from iotdb_cluster.wire.idl import SERVICES, thrift_directory
+from tests.nodes.rig import one_node
 
 pytestmark = pytest.mark.process
 
@@ -65,3 +66,29 @@ def test_each_mirrored_method_has_a_doc_comment():
         name for service in ("TSIService", "TSMetaService", "TSDataService") for name in SERVICES[service].methods
     }
     assert methods == set(re.findall(r"\*/\n  \S+ (\w+)\(", text))
+
+
+PERL_CLIENT = r"""
+use Thrift::BinaryProtocol;
+use Thrift::FramedTransport;
+use Thrift::Socket;
+use IotdbClusterExtension::MetaExtension;
+
+my $transport = Thrift::FramedTransport->new(Thrift::Socket->new(@ARGV));
+my $client = IotdbClusterExtension::MetaExtensionClient->new(Thrift::BinaryProtocol->new($transport));
+$transport->open();
+my $node = $client->checkAlive();
+print $node->metaPort, " ", $client->removeNode($node);
+"""
+
+
+@pytest.mark.long
+def test_generated_perl_calls_a_node(tmp_path):
+    """It needs the Debian packages libthrift-perl, libbit-vector-perl and libclass-accessor-perl."""
+    subprocess.run(["thrift", "-r", "--gen", "perl", "-out", tmp_path, thrift_directory() / FILES[-1]], check=True)
+    with one_node(tmp_path) as node:
+        host, port = node.meta_address
+        command = ["perl", "-I", tmp_path, "-e", PERL_CLIENT, host, str(port)]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    # Perl warns of an unused class of the generator, which has a variable of the same name as the argument `request`.
+    assert f"{port} -9" == done.stdout, done.stderr

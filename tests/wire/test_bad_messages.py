@@ -10,6 +10,7 @@ from iotdb_cluster.wire.codec import ApplicationError, Call, Codec
 from iotdb_cluster.wire.header import Header, MessageKind, Protocol
 from iotdb_cluster.wire.idl import STRUCTS
 from iotdb_cluster.wire.limits import Limits
+from iotdb_cluster.wire.scanner import MessageScanner
 from tests.counting import calls_in
 from tests.wire.by_hand import (
     BOOL,
@@ -144,7 +145,7 @@ BAD_COMPACT: dict[str, tuple[bytes, str]] = {
     "a sequence number without end": (b"\x82\x21" + b"\xff" * 20, "more than 32 bits"),
     "a sequence number of 33 bits": (b"\x82\x21\xff\xff\xff\xff\x1f\x01x\x00", "more than 32 bits"),
     "a number without end": (b"\x82\x21\x00\x06insert\x1c\x16" + b"\xff" * 20, "more than 64 bits"),
-    "an unknown type": (b"\x82\x21\x00\x06insert\x1d", "unknown type 13"),
+    "an unknown type": (b"\x82\x21\x00\x06insert\x1f", "unknown type 15"),
     "a field id beyond an i16": (b"\x82\x21\x00\x06insert\x1c\x01\xfe\xff\x03\x11\x00\x00", "field id 32768"),
     "an unknown list of two thousand million": (
         b"\x82\x21\x00\x06insert\xf9\xfc\xff\xff\xff\xff\x07",
@@ -182,6 +183,25 @@ def test_fields_in_any_order_and_fields_that_nobody_knows_are_read() -> None:
         LIST: bytes((BOOL,)) + i32(3) + b"\1\0\1",
     }.items():
         assert good == CODEC.decode_call(with_unknown(kind, value), "TSIService")
+
+
+UUID = bytes(range(240, 256))
+COMPACT_CALL = b"\x82\x21\x00\x0dgetProperties"
+
+
+@pytest.mark.parametrize(
+    ("data", "without"),
+    [
+        pytest.param(with_unknown(16, UUID), GOOD, id="binary"),
+        pytest.param(with_unknown(LIST, b"\x10" + i32(2) + 2 * UUID), GOOD, id="binary list"),
+        pytest.param(COMPACT_CALL + b"\x1d" + UUID + STOP, COMPACT_CALL + STOP, id="compact"),
+        pytest.param(COMPACT_CALL + b"\x1b\x01\xdd" + 2 * UUID + STOP, COMPACT_CALL + STOP, id="compact map"),
+    ],
+)
+def test_an_unknown_uuid_is_skipped_with_and_without_frames(data: bytes, without: bytes) -> None:
+    assert CODEC.decode_call(without, "TSIService") == CODEC.decode_call(data, "TSIService")
+    scanner = MessageScanner(CODEC.limits)
+    assert [None, len(data)] == [scanner.scan(data[:-9]), scanner.scan(data + without)]
 
 
 def test_an_empty_list_may_be_of_any_type() -> None:
