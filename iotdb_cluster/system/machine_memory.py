@@ -105,11 +105,13 @@ def _control_groups(root: Path) -> Iterator[tuple[_Version, Path]]:
     with suppress(OSError):
         lines = (root / "proc/self/cgroup").read_text(errors="surrogateescape").splitlines()
     for line in lines:
-        _, controller, name = line.split(":", 2)
-        if version := _VERSIONS.get(controller):
+        _, controllers, name = line.split(":", 2)
+        for version in filter(None, map(_VERSIONS.get, controllers.split(","))):
             own = Path(name.lstrip("/"))
-            for group in (own, *own.parents):
-                yield version, root / "sys/fs/cgroup" / version.directory / group
+            # Version 1 can mount several controllers together. Their directory then has all their names, or a link.
+            for mount in sorted({version.directory, controllers}):
+                for group in (own, *own.parents):
+                    yield version, root / "sys/fs/cgroup" / mount / group
 
 
 def _numbers_in(file: Path) -> dict[str, int]:

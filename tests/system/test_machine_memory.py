@@ -39,12 +39,15 @@ def test_the_lowest_limit_counts_and_cached_files_are_available(tmp_path, groups
     assert expected == memory_of(tmp_path, files)
 
 
-def test_a_container_with_version_1_sees_its_group_as_the_root(tmp_path):
+@pytest.mark.parametrize(
+    ("controllers", "mount"), [("memory", "memory"), ("blkio,memory", "memory"), ("blkio,memory", "blkio,memory")]
+)
+def test_a_container_with_version_1_sees_its_group_as_the_root(tmp_path, controllers, mount):
     files = MACHINE | {
-        "proc/self/cgroup": "5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\n0::/",
-        "sys/fs/cgroup/memory/memory.limit_in_bytes": 2_048 * MIB,
-        "sys/fs/cgroup/memory/memory.usage_in_bytes": 1_500 * MIB,
-        "sys/fs/cgroup/memory/memory.stat": f"total_inactive_file {1_000 * MIB}",
+        "proc/self/cgroup": f"5:cpu,cpuacct:/docker/a\n4:{controllers}:/docker/a\n0::/",
+        f"sys/fs/cgroup/{mount}/memory.limit_in_bytes": 2_048 * MIB,
+        f"sys/fs/cgroup/{mount}/memory.usage_in_bytes": 1_500 * MIB,
+        f"sys/fs/cgroup/{mount}/memory.stat": f"total_inactive_file {1_000 * MIB}",
     }
     assert Memory(2_048, 1_548) == memory_of(tmp_path, files)
 
