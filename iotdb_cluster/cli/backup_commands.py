@@ -29,7 +29,7 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.logins import Account
-from iotdb_cluster.errors import CommandRefused, Corruption, RemoteError
+from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
 from iotdb_cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.types.devices import STRONG_READS
@@ -49,6 +49,9 @@ OF_STOPPED_NODES = (
     "This backup is from stopped nodes. A single replica may lack the last acknowledged writes, "
     "and writes that were never acknowledged may appear."
 )
+
+FAILED_AFTER_BACKUP = 3
+"""The exit status that keeps `iotdb-backup.service` from making the same backup again."""
 
 
 def backup(
@@ -91,19 +94,23 @@ def backup(
         made = back_up(source, archive, before, began, bar)
         bar.stop()
         say(f"generation {described(made)}; {decimal(archive.copied_bytes)} copied")
-        if calls is not None:
-            calls.call("backupStep", encode_step(BackupMade(0)), None)
-        else:
+        if calls is None:
             say(OF_STOPPED_NODES)
         if made.missing:
             raise CommandRefused(
                 f"missing or damaged in these directories: {', '.join(made.missing)}. Everything else is in the "
                 "backup. Use the directories of other nodes, or give up damaged files with 'check DIR --set-aside'"
             )
-        if keep is not None:
-            state = made.state if calls is None else state_of(calls)
-            for line in prune(archive, keep, state, lambda damage: complain(str(damage))):
-                say(line)
+        try:
+            if calls is not None:
+                calls.call("backupStep", encode_step(BackupMade(0)), None)
+            if keep is not None:
+                state = made.state if calls is None else state_of(calls)
+                for line in prune(archive, keep, state, lambda damage: complain(str(damage))):
+                    say(line)
+        except (ClusterError, OSError) as error:
+            complain(f"the backup is complete, but it was not recorded in the cluster, or older ones are left: {error}")
+            raise typer.Exit(FAILED_AFTER_BACKUP) from error
 
 
 def described(generation: BackupGeneration) -> str:

@@ -110,3 +110,13 @@ def test_databases_that_share_a_directory_keep_their_files(server, tmp_path):
     (tmp_path / "files" / "root.a").symlink_to("root.A")
     server.run("backup", tmp_path, "--keep", "14")
     assert "generation 1 is whole\n" == server.run("backup", tmp_path, "--verify")
+
+
+def test_a_failure_after_the_backup_has_a_status_that_the_service_does_not_repeat(server, dest, monkeypatch):
+    def fail(archive, kept):
+        raise OSError(errno.EACCES, "Permission denied")
+
+    monkeypatch.setattr(Archive, "remove_files_except", fail)
+    done = command("backup", dest, "--keep", "1", "--node", server.address)
+    assert 3 == done.status
+    assert "the backup is complete" in done.err

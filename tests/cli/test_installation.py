@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from iotdb_cluster.cli.backup_commands import FAILED_AFTER_BACKUP
 from iotdb_cluster.cli.local.client_environment import write_client_environment
 from iotdb_cluster.cli.local.installation import ROOT_VARIABLE
 from iotdb_cluster.cli.local.systemd_units import PACKAGE_PYTHON, UNITS, unit_text, write_units
@@ -79,6 +80,27 @@ def test_the_units_are_hardened(tmp_path, name):
     command = ["systemd-analyze", "security", "--offline=true", f"--threshold={threshold}", tmp_path / name]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert 0 == done.returncode, done.stdout + done.stderr
+
+
+@pytest.mark.process
+@needs_systemd
+@pytest.mark.parametrize("zone", ["Europe/London", "Europe/Berlin", "Europe/Helsinki", "America/Santiago"])
+def test_the_backup_is_due_on_every_day_of_a_year(tmp_path, monkeypatch, zone):
+    write_units(tmp_path)
+    calendar = re.search(r"(?m)^OnCalendar=(.*)", (tmp_path / "iotdb-backup.timer").read_text())[1]
+    monkeypatch.setenv("TZ", zone)
+    command = ["systemd-analyze", "calendar", "--iterations=365", "--base-time=2026-12-31 12:00", calendar]
+    done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
+    assert "2027-12-31" == re.search(r"#365: \w+ (\S+)", done.stdout)[1]
+
+
+def test_a_failed_backup_is_repeated_but_not_for_a_failed_publish(tmp_path):
+    write_units(tmp_path)
+    unit = (tmp_path / "iotdb-backup.service").read_text()
+    script = re.search(r"/bin/sh -c '(.*)'", unit)[1].replace("$$", "$")
+    command = ["/bin/sh", "-c", script, "-", "false"]
+    assert FAILED_AFTER_BACKUP == subprocess.run(command, env={"PUBLISH_ARGUMENTS": "copy"}, check=False).returncode
+    assert {"Restart=on-failure", f"RestartPreventExitStatus={FAILED_AFTER_BACKUP}"} < set(unit.splitlines())
 
 
 def test_init_installs_the_first_host_and_writes_directories_for_the_others():

@@ -94,7 +94,7 @@ def set_up_subscriber_and_backup(first, server):
     first.shell("mkdir /mnt/backups /mnt/copy")
     first.follow("backup.md", "Every night")
     assert list((first.root / "mnt/copy/root.plant").glob("*/data.parquet"))
-    assert "02:00:00" in first.shell("systemctl list-timers iotdb-backup.timer")
+    assert "04:30:00" in first.shell("systemctl list-timers iotdb-backup.timer")
 
 
 def set_up_pipe(first, server):
