@@ -19,6 +19,7 @@ from bench.workloads import (
     small_answers,
     spread,
     standard,
+    ttl,
     weighted,
     writes,
 )
@@ -56,6 +57,7 @@ WORKLOADS = {
     "kinds": Workload(files.kinds),
     "history": Workload(history.history, beside=("release", "duckdb")),
     "weighted": Workload(weighted.weighted, beside=("duckdb",)),
+    "ttl": Workload(ttl.ttl),
     "sparse": Workload(cardinality.sparse),
     "series": Workload(cardinality.series),
     "fleet": Workload(fleets.fleet),

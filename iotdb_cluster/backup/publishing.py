@@ -169,7 +169,7 @@ def _digest(*values: object) -> str:
 def _input_digest(part: Part, file: DataFile) -> str:
     """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
     hiding = [
-        (each.path, each.since, each.until, sorted(each.buckets or ()))
+        (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions))
         for each in part.content.deletions
         if each.hides_in(file.clean, file.min_time, file.max_time)
     ]

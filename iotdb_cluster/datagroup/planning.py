@@ -75,6 +75,7 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.EXPIRE: paths.check_database,
     PlanKind.EXPIRE_DEVICES: paths.check_database,
     PlanKind.EXPIRE_IN_PART: paths.check_database,
+    PlanKind.EXPIRE_WITH_EXCEPTIONS: paths.check_database,
     PlanKind.TAKE_CHANGES: paths.check_database,
     PlanKind.CHECK_REPORTED: paths.check_database,
     PlanKind.BLOCK: paths.check_database,

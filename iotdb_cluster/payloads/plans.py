@@ -230,12 +230,24 @@ def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
 def _encode_expire(plan: ExpirePlan) -> bytes:
     """Use the oldest kind that can hold the plan."""
     head = text(plan.path) + i64(plan.until)
-    if plan.number:
+    if plan.number or plan.allows_exceptions:
+        kind = PlanKind.EXPIRE_WITH_EXCEPTIONS if plan.allows_exceptions else PlanKind.EXPIRE_IN_PART
         refusal = i64(plan.number) + encode_path_times(plan.refused)
-        return _kind(PlanKind.EXPIRE_IN_PART) + head + encode_path_times(plan.devices) + refusal
+        return _kind(kind) + head + encode_path_times(plan.devices) + refusal
     if plan.devices:
         return _kind(PlanKind.EXPIRE_DEVICES) + head + encode_path_times(plan.devices)
     return _kind(PlanKind.EXPIRE) + head
+
+
+def _read_expire(reader: PayloadReader, *, allows_exceptions: bool = False) -> ExpirePlan:
+    return ExpirePlan(
+        path=reader.text(),
+        until=reader.i64(),
+        devices=read_path_times(reader),
+        number=reader.i64(),
+        refused=read_path_times(reader),
+        allows_exceptions=allows_exceptions,
+    )
 
 
 def encode_path_times(pairs: Sequence[tuple[str, int]]) -> bytes:
@@ -258,9 +270,8 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.SET_TTL: _read_set_ttl,
     PlanKind.EXPIRE: lambda reader: ExpirePlan(reader.text(), reader.i64()),
     PlanKind.EXPIRE_DEVICES: lambda reader: ExpirePlan(reader.text(), reader.i64(), read_path_times(reader)),
-    PlanKind.EXPIRE_IN_PART: lambda reader: ExpirePlan(
-        reader.text(), reader.i64(), read_path_times(reader), reader.i64(), read_path_times(reader)
-    ),
+    PlanKind.EXPIRE_IN_PART: _read_expire,
+    PlanKind.EXPIRE_WITH_EXCEPTIONS: lambda reader: _read_expire(reader, allows_exceptions=True),
     PlanKind.CHECK_REPORTED: lambda reader: CheckReportedPlan(reader.text(), reader.i64()),
     PlanKind.TAKE_CHANGES: lambda reader: TakeChangesPlan(reader.text(), reader.i64()),
     PlanKind.BLOCK: read_block,

@@ -56,7 +56,7 @@ class TtlChanges:
             if database in guarded:
                 await self._guarded.expire(database, self._context.write_deadline(), patience)
             else:
-                plan = expire_plan(database, expiry_of(after, time_ns))
+                plan = expire_plan(after, database, expiry_of(after, time_ns))
                 await send_expiry(self._cluster, self._group_client, after, plan, deadline)
 
     async def log(self, plan: SetTtlPlan, deadline: Deadline) -> None:

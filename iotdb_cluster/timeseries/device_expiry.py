@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from iotdb_cluster.types.paths import is_prefix, series_path
+from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
@@ -32,11 +32,14 @@ class DeviceExpiry:
         newer = moved if moved.number > self.number else self
         return replace(newer, times=self.times if self.times == moved.times else {})
 
+    def exceptions_to(self, rule: str) -> frozenset[str]:
+        """The rules within a pattern whose devices keep their points for longer."""
+        below = rule.removesuffix(BELOW) + "."
+        until = self.times[rule]
+        return frozenset(other for other, time in self.times.items() if time < until and other.startswith(below))
+
     def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[tuple[str, str]]:
-        """The patterns of deletions for a rule, each with its device. `devices` are those at and below its path."""
-        path, until = rule.removesuffix(BELOW), self.times[rule]
-        if path != rule and all(time >= until for other, time in self.times.items() if is_prefix(path, other)):
-            return [(f"{path}.*.*", path)]
+        """Paths without wildcards that a rule governs, each with its device. `devices` are at and below its path."""
         known = dict(devices)
         parents = {device[:at] for device in known for at, sign in enumerate(device) if sign == "."}
         found: list[tuple[str, str]] = []

@@ -23,7 +23,14 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.timeseries.changed_ranges import ChangesUnreported
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.jobs.move_content import TranslatedMove
-from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED, Deletion, DeletionList, concerns, without_deleted
+from iotdb_cluster.timeseries.memory.deletions import (
+    DEVICES_BELOW,
+    NOTHING_DELETED,
+    Deletion,
+    DeletionList,
+    concerns,
+    without_deleted,
+)
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.read.database import Database, DatabaseView, Indexed, SeriesView
@@ -419,11 +426,28 @@ class StoreState:
         database.expired, database.device_expiry = until, DeviceExpiry(dict(plan.devices), dict(plan.refused), number)
         for rule, time in plan.devices:
             if time > plan.until:
-                devices = self.schema.matching(Pattern.parse(rule.removesuffix(BELOW)))
-                found = database.device_expiry.expired_paths(rule, ((each.path, names) for each, names in devices))
-                for path, device in found:
-                    own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
-                    self._delete(DeletePlan(time, path), own)
+                self._expire_rule(database.device_expiry, rule, allows_exceptions=plan.allows_exceptions)
+
+    def _expire_rule(self, expiry: DeviceExpiry, rule: str, *, allows_exceptions: bool) -> None:
+        """Delete the expired points of a device or pattern.
+
+        Each query pays for each deletion, so a pattern gets only one. Before format 7, a manifest cannot store its
+        exceptions, and each device gets a deletion instead.
+        """
+        above = rule.removesuffix(BELOW)
+        until = expiry.times[rule]
+        if above != rule:
+            exceptions = expiry.exceptions_to(rule)
+            if allows_exceptions or not exceptions:
+                with self.lock:
+                    self._delete_points(Pattern.parse(above + DEVICES_BELOW), LEAST_TIME, until, None, exceptions)
+                return
+        elif rule not in self.schema.devices:
+            return
+        devices = ((device.path, names) for device, names in self.schema.matching(Pattern.parse(above)))
+        for path, device in expiry.expired_paths(rule, devices):
+            own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
+            self._delete(DeletePlan(until, path), own)
 
     def _delete(self, plan: DeletePlan, buckets: Buckets | None = None) -> list[Database]:
         pattern = Pattern.parse(plan.path)
@@ -441,7 +465,14 @@ class StoreState:
                 self.schema.remove_series(targets)
                 self.journal.series_removed(path, buckets)
 
-    def _delete_points(self, pattern: Pattern, since: int, until: int, buckets: Buckets | None) -> list[Database]:
+    def _delete_points(
+        self,
+        pattern: Pattern,
+        since: int,
+        until: int,
+        buckets: Buckets | None,
+        exceptions: frozenset[str] = frozenset(),
+    ) -> list[Database]:
         """Add a deletion, which is applied when points are read, joined or flushed. Return the affected databases."""
         databases = [database for path, database in self.databases.items() if pattern.may_match_below(nodes_of(path))]
         for database in databases:
@@ -450,7 +481,7 @@ class StoreState:
             if is_prefix(pattern.path, database.path) and buckets is None:
                 self.removable_bytes += database.file_bytes_within(since, until)
         if any(database.has_points(until, since) for database in databases):
-            self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since, buckets))
+            self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since, buckets, exceptions))
             self.next_deletion += 1
         return databases
 

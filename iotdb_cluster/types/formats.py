@@ -91,6 +91,9 @@ class Feature(Enum):
 
     RELUCTANT_NODES = FORMAT_6, "probes that tell the speed of a disk, and why a node should not lead"
 
+    DELETION_EXCEPTIONS = FORMAT_7, "deletions that spare the devices with a longer time to live"
+    GUARDED_TIME = FORMAT_7, "records of the time that expiry trusts"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -61,6 +61,8 @@ class PlanKind(IntEnum):
     """Data group, format 5. Like EXPIRE_DEVICES, then `i64 number` and the refused times in the same form."""
     CHECK_REPORTED = 91
     """Data group, format 5. `str path | i64 time`: fails if changes up to this time are not reported yet."""
+    EXPIRE_WITH_EXCEPTIONS = 92
+    """Data group, format 7. Like EXPIRE_IN_PART, but the number may be 0, and its deletions may have exceptions."""
 
 
 @value
@@ -209,6 +211,8 @@ class ExpirePlan:
     devices: tuple[tuple[str, int], ...] = ()
     number: int = 0
     refused: tuple[tuple[str, int], ...] = ()
+    allows_exceptions: bool = False
+    """True if stores may keep deletions with exceptions. The same points expire either way."""
 
 
 @value

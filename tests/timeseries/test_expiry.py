@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.errors import OutOfTtl, RowsNotWritten, StatusCode, StorageGroupUnknown
+from iotdb_cluster.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -102,3 +103,23 @@ def test_points_that_wait_are_read_but_not_written_and_a_late_plan_has_no_effect
     assert [(5, 5), (9, 9)] == read_all(bench.store, "root.sg.d.s")
     with pytest.raises(OutOfTtl):
         bench.store.apply(EntryId(1, 99), InsertPlan(6, "root.sg.d", ("s",), ("6",)))
+
+
+@pytest.mark.parametrize(("allows_exceptions", "deletion_count"), [(True, 1), (False, 20)])
+def test_a_rule_with_exceptions_is_one_deletion_if_the_format_allows_it(bench, allows_exceptions, deletion_count):
+    kept = ["root.sg.d1", "root.sg.hall.a", "root.sg.hall.b.c"]
+    expiring = ["root.sg.d1.below", "root.sg.hall", *(f"root.sg.d{number}" for number in range(2, 20))]
+    for device in (*kept, *expiring):
+        bench.device(device, s=I)
+        bench.write(tablet(device, {"s": (I, [1, 9])}, [1, 9]))
+    bench.flush()
+    for until in (3, 4):
+        rules = {"root.sg": until, "root.sg.**": until, "root.sg.d1": LEAST_TIME, "root.sg.hall.**": LEAST_TIME}
+        plan = ExpirePlan("root.sg", LEAST_TIME, tuple(rules.items()), allows_exceptions=allows_exceptions)
+        bench.write(decode_plan(encode_plan(plan)))
+    bench.flush()
+    bench.reopen()
+    with bench.store_snapshot() as snapshot:
+        assert deletion_count == len(snapshot.manifest.deletions)
+    for device in (*kept, *expiring):
+        assert ([(1, 1), (9, 9)] if device in kept else [(9, 9)]) == read_all(bench.store, f"{device}.s")

@@ -28,6 +28,7 @@ from iotdb_cluster.types.plans import (
     TabletPlan,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Properties
+from iotdb_cluster.types.ttl_rules import expired_for
 
 PACKED = {
     DataType.BOOLEAN: "u1",
@@ -133,6 +134,8 @@ class Model:
     props: dict[str, Properties] = field(default_factory=dict)
     points: dict[str, dict[int, Any]] = field(default_factory=dict)
     expired: dict[str, int] = field(default_factory=dict)
+    expired_by_rule: dict[str, dict[str, int]] = field(default_factory=dict)
+    """For each database, the times of its devices and patterns, if they differ."""
 
     def apply(self, plan: Any) -> bool:
         """Apply a plan; False when it has to be refused."""
@@ -164,9 +167,13 @@ class Model:
             case ExpirePlan(path, until):
                 if path not in self.databases:
                     return False
-                before, self.expired[path] = self.expired.get(path, until - 1), until
-                for series in self.matching(path) if until > before else ():
-                    self.points[series] = {t: v for t, v in self.points[series].items() if t > until}
+                self.expired[path] = until
+                self.expired_by_rule[path] = dict(plan.devices)
+                for series in self.matching(path):
+                    device = series.rpartition(".")[0]
+                    self.points[series] = {
+                        t: v for t, v in self.points[series].items() if not self._is_expired(device, t)
+                    }
             case DeleteTimeseriesPlan(path):
                 for series in self.matching(path):
                     del self.types[series], self.props[series], self.points[series]
@@ -232,7 +239,9 @@ class Model:
 
     def _is_expired(self, device: Any, time: int) -> bool:
         return any(
-            time <= until and f"{device}.".startswith(f"{database}.") for database, until in self.expired.items()
+            time <= max(until, expired_for(device, self.expired_by_rule.get(database, {})))
+            for database, until in self.expired.items()
+            if f"{device}.".startswith(f"{database}.")
         )
 
     @staticmethod

@@ -79,6 +79,7 @@ WEIGHTS = {
     "change_properties": 2,
     "delete_series": 1,
     "expire": 1,
+    "expire_by_rules": 2,
     "delete_database": 1,
     "create_database": 1,
     "crash": 2,
@@ -187,6 +188,12 @@ class World:
 
     def expire(self) -> None:
         self.write(ExpirePlan(self.random.choice(DATABASES), self.random.choice((-2, 3, 5, 9, 14))))
+
+    def expire_by_rules(self) -> None:
+        rules = ["root.a", "root.a.**", *self.random.sample([*DEVICES[:3], "root.a.d.**"], self.random.randint(1, 3))]
+        times = {rule: self.random.choice((-2, 3, 5, 9)) for rule in sorted(rules)}
+        allows_exceptions = self.random.random() < 0.8
+        self.write(ExpirePlan("root.a", min(times.values()), tuple(times.items()), allows_exceptions=allows_exceptions))
 
     def change_properties(self) -> None:
         """Of a series, now and then of none, and from what it does not have."""

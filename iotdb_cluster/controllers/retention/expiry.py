@@ -58,9 +58,13 @@ def expiry_in(database: str, expiry: Mapping[str, int]) -> dict[str, int]:
     return {rule: expired_for(rule, expiry) for rule in sorted(rules)}
 
 
-def expire_plan(database: str, expiry: Mapping[str, int]) -> ExpirePlan:
+def expire_plan(state: MetaState, database: str, expiry: Mapping[str, int]) -> ExpirePlan:
     times = expiry_in(database, expiry)
-    return ExpirePlan(database, min(times.values()), tuple(times.items()) if len({*times.values()}) > 1 else ())
+    until = min(times.values())
+    if until == max(times.values()):
+        return ExpirePlan(database, until)
+    allows_exceptions = supports(state.format, Feature.DELETION_EXCEPTIONS)
+    return ExpirePlan(database, until, tuple(times.items()), allows_exceptions=allows_exceptions)
 
 
 def has_ttl(state: MetaState, database: str) -> bool:
@@ -131,7 +135,8 @@ class ExpiryController:
                 continue
             if needs_guard(state, path) and has_ttl(state, path):
                 continue
-            plan, known = expire_plan(path, expiry), store.device_expiry_of(path)
+            plan = expire_plan(state, path, expiry)
+            known = store.device_expiry_of(path)
             if known.refused or dict(plan.devices) != known.times or store.expires(path, plan.until):
                 due.append(plan)
         if due:

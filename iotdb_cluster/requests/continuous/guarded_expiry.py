@@ -70,7 +70,7 @@ class GuardedExpiries:
             time_ns = await self._time_ns(state, database)
             if time_ns:
                 # The record must be exact, or a run would take the points before it for history that came later.
-                plan = expire_plan(database, expiry_of(state, time_ns))
+                plan = expire_plan(state, database, expiry_of(state, time_ns))
                 await send_expiry(self._cluster, self._group_client, state, plan, deadline)
             if await self._enter(ExpiryHolds(state, database, time_ns).first_step(), deadline, attempts_left):
                 return
@@ -159,7 +159,7 @@ class GuardedExpiries:
         allowed = refused if guard is None else dict(guard.allowed)
         deleted = {rule: min(expired_for(rule, allowed), expired_for(rule, refused)) for rule in (*refused, *allowed)}
         limits = tuple(refused.items()) if has_ttl(state, database) else ()
-        plan = replace(expire_plan(database, deleted), number=state.applied, refused=limits)
+        plan = replace(expire_plan(state, database, deleted), number=state.applied, refused=limits)
         await send_expiry(self._cluster, self._group_client, state, plan, deadline)
 
     async def _fresh_state(self, deadline: Deadline) -> MetaState:

@@ -15,10 +15,14 @@ from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
-from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.ttl_rules import rule_for
 
 NOTHING_DELETED = LEAST_TIME - 1
+
+DEVICES_BELOW = ".*.*"
+"""After a path, it matches all series of the devices below that path, but not the path's own series."""
 
 Span = tuple[int, int]
 """A first and a last time, both included."""
@@ -37,15 +41,25 @@ class Deletion:
     since: int = LEAST_TIME
     buckets: Buckets | None = None
     """It affects only the devices of these buckets. Other parts of a spread database have deletions of their own."""
+    exceptions: frozenset[str] = frozenset()
+    """It spares these devices, and those below these patterns with `**`. They have a longer time to live.
+
+    Only a path that ends in `DEVICES_BELOW` has any. They need `Feature.DELETION_EXCEPTIONS`.
+    """
+
+    def spares(self, device: str) -> bool:
+        """True if a device keeps its points even if it matches the path."""
+        return not is_in(device, self.buckets) or bool(self.exceptions and rule_for(device, self.exceptions))
 
     def hides_in(self, clean: int, first: int, last: int) -> bool:
         """True if a file with this `clean`, and with times from `first` to `last`, may contain deleted points."""
         return clean < self.number and self.since <= last and first <= self.until
 
     def covers(self, other: "Deletion") -> bool:
-        """True if it deletes every time and bucket that the other one deletes."""
+        """True if it deletes every time, bucket and device that the other one deletes."""
         has_buckets = self.buckets is None or (other.buckets is not None and other.buckets <= self.buckets)
-        return has_buckets and self.since <= other.since and other.until <= self.until
+        has_devices = self.exceptions <= other.exceptions
+        return has_buckets and has_devices and self.since <= other.since and other.until <= self.until
 
 
 class DeletionList:
@@ -79,7 +93,7 @@ class DeletionList:
             nodes = nodes_of(path)
             for level in range(1, len(nodes) + 1):
                 found.extend(self._exact.get(".".join(nodes[:level]), ()))
-        return tuple([deletion for deletion in found if is_in(split_series(path)[0], deletion.buckets)])
+        return tuple([deletion for deletion in found if not deletion.spares(split_series(path)[0])])
 
     def all(self) -> tuple[Deletion, ...]:
         """All deletions, sorted by number."""
@@ -145,6 +159,8 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
             is_gone = (times >= deletion.since) & (times <= deletion.until)
             if deletion.buckets is not None:
                 is_gone &= are_in(rows.devices, deletion.buckets)[begin:end].repeat(rows.counts[begin:end])
+            if deletion.exceptions:
+                is_gone &= ~are_excepted(rows.devices, deletion.exceptions)[begin:end].repeat(rows.counts[begin:end])
             if is_gone.any():
                 gone.append((None if measurement == WILDCARD else measurement, low, is_gone))
     if not gone:
@@ -171,22 +187,49 @@ def are_in(devices: tuple[str, ...], buckets: Buckets) -> Mask:
     return np.array([bucket in buckets for bucket in range(BUCKETS)])[buckets_of(devices)]
 
 
+def are_excepted(devices: Sequence[str], exceptions: frozenset[str]) -> Mask:
+    """True for each of the sorted devices that is among the exceptions of a deletion."""
+    if len(devices) < len(exceptions):
+        return np.array([bool(rule_for(device, exceptions)) for device in devices], np.bool_)
+    is_excepted = np.zeros(len(devices), np.bool_)
+    for rule in exceptions:
+        above = rule.removesuffix(BELOW)
+        low, high = _range_at(devices, rule) if above == rule else _range_below(devices, above)
+        is_excepted[low:high] = True
+    return is_excepted
+
+
+def allows_binary_search(pattern: Pattern) -> bool:
+    """True if a binary search finds the devices that match a pattern, so that none has to be tested."""
+    return not Pattern.parse(pattern.path.removesuffix(DEVICES_BELOW)).has_wildcard
+
+
 def matching_devices(devices: Sequence[str], pattern: Pattern) -> Iterator[tuple[int, int, str]]:
     """Ranges of sorted devices that match a pattern, each with the matching measurement or `WILDCARD`."""
-    if pattern.has_wildcard:
+    if not allows_binary_search(pattern):
         found = ((at, pattern.measurement_of(nodes_of(device))) for at, device in enumerate(devices))
         for measurement, run in groupby(found, key=lambda pair: pair[1]):
             if measurement is not None:
                 places = [at for at, _ in run]
                 yield places[0], places[-1] + 1, measurement
         return
-    # The path may name a series, a device, or a node above devices. "/" is the character after ".".
-    path = pattern.path
-    device, measurement = split_series(path)
-    for low, high, matched in (
-        (bisect_left(devices, device), bisect_right(devices, device), measurement),
-        (bisect_left(devices, path), bisect_right(devices, path), WILDCARD),
-        (bisect_left(devices, f"{path}."), bisect_left(devices, f"{path}/"), WILDCARD),
-    ):
+    path = pattern.path.removesuffix(DEVICES_BELOW)
+    ranges = []
+    if path == pattern.path:
+        # The path may name a series, a device, or a node above devices.
+        device, measurement = split_series(path)
+        ranges.append((_range_at(devices, device), measurement))
+        ranges.append((_range_at(devices, path), WILDCARD))
+    ranges.append((_range_below(devices, path), WILDCARD))
+    for (low, high), matched in ranges:
         if low < high:
             yield low, high, matched
+
+
+def _range_at(devices: Sequence[str], path: str) -> tuple[int, int]:
+    return bisect_left(devices, path), bisect_right(devices, path)
+
+
+def _range_below(devices: Sequence[str], path: str) -> tuple[int, int]:
+    # "/" is the character after ".".
+    return bisect_left(devices, f"{path}."), bisect_left(devices, f"{path}/")

@@ -286,17 +286,22 @@ def _schema(entry: list[Any]) -> SchemaMark:
 
 def _deletion_json(deletion: Deletion) -> list[Any]:
     entry: list[Any] = [deletion.number, deletion.path, deletion.until]
-    if deletion.buckets is not None:
-        return [*entry, deletion.since, sorted(deletion.buckets)]
+    buckets = None if deletion.buckets is None else sorted(deletion.buckets)
+    if deletion.exceptions:
+        return [*entry, deletion.since, buckets, sorted(deletion.exceptions)]
+    if buckets is not None:
+        return [*entry, deletion.since, buckets]
     return entry if deletion.since == LEAST_TIME else [*entry, deletion.since]
 
 
 def _deletion(entry: list[Any], version: int) -> Deletion:
     number, path, until, *more = entry
     check_pattern(respelled(_text(path)) if version == 1 else _text(path))
-    buckets = frozenset(map(_number, more.pop())) if len(more) == 2 else None
+    exceptions = frozenset(map(_text, more.pop() if len(more) == 3 else ()))
+    listed = more.pop() if len(more) == 2 else None
+    buckets = None if listed is None else frozenset(map(_number, listed))
     (since,) = more or [LEAST_TIME]
-    return Deletion(_number(number), path, _number(until), _number(since), buckets)
+    return Deletion(_number(number), path, _number(until), _number(since), buckets, exceptions)
 
 
 def _file(database: str, entry: list[Any]) -> DataFile:

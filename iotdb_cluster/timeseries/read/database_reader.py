@@ -37,7 +37,6 @@ from iotdb_cluster.timeseries.read.chunks import (
 from iotdb_cluster.timeseries.read.database import DatabaseView
 from iotdb_cluster.timeseries.read.deleted_rows import matches
 from iotdb_cluster.types.paths import WILDCARD
-from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import LEAST_TIME
 
 VALUE_BYTES = 8
@@ -121,7 +120,7 @@ class DatabaseReader:
         """The deletions that may affect a source, each with a mask of the devices, and their measurement."""
         for deletion in self._deletions:
             if deletion.hides_in(source.clean, source.min_time, source.max_time):
-                for is_matching, measurement in matches(self.devices, Pattern.parse(deletion.path), deletion.buckets):
+                for is_matching, measurement in matches(self.devices, deletion):
                     yield deletion, is_matching, measurement
 
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:

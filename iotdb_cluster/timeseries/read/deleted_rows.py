@@ -9,7 +9,14 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.timeseries.memory.deletions import Deletion, are_in, matching_devices, spans_left
+from iotdb_cluster.timeseries.memory.deletions import (
+    Deletion,
+    allows_binary_search,
+    are_excepted,
+    are_in,
+    matching_devices,
+    spans_left,
+)
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.read.database import Indexed
 from iotdb_cluster.types.buckets import Buckets
@@ -50,7 +57,7 @@ def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Index
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     """About how many rows a deletion removes. Zero is exact. A row counts in part if it keeps other values."""
     parts, count = index.parts, 0.0
-    for is_matching, measurement in matches(index.devices, Pattern.parse(deletion.path), deletion.buckets):
+    for is_matching, measurement in matches(index.devices, deletion):
         own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))
         # As floats, because the difference of two times may exceed 64 bits.
         first, last = parts.min_time[own].astype(float), parts.max_time[own].astype(float)
@@ -62,13 +69,23 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     return count
 
 
+def matches(devices: tuple[str, ...], deletion: Deletion) -> tuple[tuple[Mask, str], ...]:
+    """The devices that a deletion affects, for each matching measurement."""
+    return _matches(devices, Pattern.parse(deletion.path), deletion.buckets, deletion.exceptions)
+
+
 @lru_cache(64)
-def matches(devices: tuple[str, ...], pattern: Pattern, buckets: Buckets | None) -> tuple[tuple[Mask, str], ...]:
-    """The devices that match a pattern, for each matching measurement. Most files of a database have the same."""
+def _matches(
+    devices: tuple[str, ...], pattern: Pattern, buckets: Buckets | None, exceptions: frozenset[str] = frozenset()
+) -> tuple[tuple[Mask, str], ...]:
+    """It is cached, because most files of a database have the same devices."""
+    if exceptions:
+        is_spared = are_excepted(devices, exceptions)
+        return tuple((is_matching & ~is_spared, name) for is_matching, name in _matches(devices, pattern, buckets))
     if buckets is not None:
         is_inside = are_in(devices, buckets)
-        return tuple((is_matching & is_inside, name) for is_matching, name in matches(devices, pattern, None))
-    if pattern.has_wildcard:
+        return tuple((is_matching & is_inside, name) for is_matching, name in _matches(devices, pattern, None))
+    if not allows_binary_search(pattern):
         found = np.array([_measurement_of(pattern, device) for device in devices], object)
         return tuple((found == name, name) for name in {*found} if name is not None)
     masks = []
