@@ -62,6 +62,7 @@ class RealAppendFile:
         self._path = path
         self._descriptor = descriptor
         self._size = size
+        self._filled_to = os.fstat(descriptor).st_size
         self._failed = False
 
     def write(self, data: Bytes) -> None:
@@ -95,8 +96,18 @@ class RealAppendFile:
     def size(self) -> int:
         return self._size
 
+    def bytes_ahead(self) -> int:
+        return max(0, self._filled_to - self._size)
+
+    def fill_ahead(self, count: int) -> None:
+        """Space from `fallocate` would not do: the file system must record the first write to each block of it."""
+        start = self._size + self.bytes_ahead()
+        self._guarded("write", lambda: _write_all(self._descriptor, bytes(count), start))
+        self._filled_to = start + count
+
     def cut(self) -> None:
         self._guarded("cut", self._cut)
+        self._filled_to = self._size
 
     def _cut(self) -> None:
         if os.fstat(self._descriptor).st_size > self._size:
@@ -230,7 +241,8 @@ class RealDisk:
             try:
                 _write_all(descriptor, data, 0)
                 os.fsync(descriptor)
-                self.rename(old, new)
+                if new != old:
+                    self.rename(old, new)
             except BaseException:
                 os.close(descriptor)
                 raise

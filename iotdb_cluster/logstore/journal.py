@@ -10,6 +10,7 @@ were synced, so that damage in them is not mistaken for a torn write.
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from time import perf_counter
 from typing import TypeVar
 
@@ -56,6 +57,12 @@ _BASES_BYTES = 1024
 
 NOTES_SYNC_MS = 1_000
 """Notes are synced once writes have paused for this long. An earlier sync could delay the next write."""
+
+_SMALL_BATCH_BYTES = 8_192
+"""Zeros ahead of a larger batch would cost the disk about as many bytes as they save."""
+
+FILL_AFTER_BATCHES = 32
+"""A segment is filled ahead after so many small batches in a row. Then more of them are likely to follow."""
 
 
 class _Writer:
@@ -122,6 +129,8 @@ class Journal:
         # The first part is room for the header of the batch.
         self._parts: list[bytes] = [batch_room()]
         self.unsynced_bytes = 0
+        self._small_batches = 0
+        """How many small batches were written since the last large one."""
         self._has_mark = True
         """False if no mark follows the last batch."""
         self._quiet_at = -1
@@ -239,6 +248,7 @@ class Journal:
         if not self._failed:
             self.sync()
             self._guarded(self._write_last_mark)
+            self._guarded(self._writer.file.cut)
             self._guarded(self._free_space)
         self._writer.file.close()
         self._failed = True
@@ -315,6 +325,7 @@ class Journal:
         self._notes_sync_at_ms = None
         self._current.write_durably(bytearray().join(self._parts), self._state.needed_from)
         self._parts = [batch_room()]
+        self._small_batches = self._small_batches + 1 if self.unsynced_bytes <= _SMALL_BATCH_BYTES else 0
         self.unsynced_bytes = 0
         self._has_mark = False
         self._syncs.add(perf_counter() - begun_at_s)
@@ -341,10 +352,22 @@ class Journal:
             say("cut_end_of_log", file=path, offset=newest.end.length, cut_bytes=cut_bytes, found=newest.torn)
         # After a failed sync, the end of the file may be only in the page cache. A second sync of the same pages would
         # report success without writing them, and a second read may find what was there before. So write what was read.
-        self._disk.write_durably(path, memoryview(data)[: newest.end.length])
+        self._write_again(path, memoryview(data)[: newest.end.length])
         # Never write where other data may have been: begin a new segment.
         state.older[newest.header.sequence] = newest.end.length
         self._begin_segment(SegmentHeader(newest.header.sequence + 1, newest.end, state.needed_from))
+
+    def _write_again(self, path: str, data: memoryview) -> None:
+        """Make the valid part of a segment durable, and remove the rest.
+
+        A copy is safest, because it touches no sector with acknowledged data. On a full disk, each sector is
+        overwritten with the bytes that it has already.
+        """
+        if self._has_room_for(len(data)):
+            self._disk.write_durably(path, data)
+            return
+        with closing(self._disk.reuse(path, path, data)) as file:
+            file.cut()
 
     def _begin_segment(self, header: SegmentHeader) -> None:
         """Create a segment. Its header is durable before the file has its name."""
@@ -378,8 +401,28 @@ class Journal:
         elif self._notes_sync_at_ms is not None and self._now_ms >= self._notes_sync_at_ms:
             self._notes_sync_at_ms = None
             writer.sync()
+        elif not is_quiet and self._small_batches >= FILL_AFTER_BATCHES:
+            self._fill_ahead()
         self._quiet_at = self._current.end.length
         return self._oldest_should_go(is_quiet=is_quiet)
+
+    def _fill_ahead(self) -> None:
+        """Keep zeros after the end of the newest segment, so that small batches do not grow its file.
+
+        When a file has grown, its sync also commits the journal of the file system. A row then costs the disk four
+        blocks instead of one, which wears out flash cards. A reader takes the zeros for the end of the log.
+        """
+        writer = self._current
+        step = self._settings.fill_step_bytes
+        ahead = writer.file.bytes_ahead()
+        count = min(step, self._segment_limit - writer.end.length - ahead)
+        if ahead < step // 2 and count > 0 and self._has_room_for(count):
+            writer.file.fill_ahead(count)
+            writer.sync()
+
+    def _has_room_for(self, count: int) -> bool:
+        """True if so many bytes fit on the disk, and leave room for the next batches."""
+        return self._disk.free_bytes() >= count + self._settings.quiet_slack_bytes
 
     def _is_mostly_old(self, length: int) -> bool:
         """True if the newest segment should end early, because little of the log is still needed."""
@@ -406,8 +449,9 @@ class Journal:
         return self._now_ms - self._begun_ms < self._settings.busy_segment_ms
 
     def _free_space(self) -> None:
-        """Give back the space that the next writes would reuse."""
-        self._current.file.cut()
+        """Give back the space that the next writes would reuse, unless it is as little as `_fill_ahead` keeps."""
+        if self._current.file.bytes_ahead() > 2 * self._settings.fill_step_bytes:
+            self._current.file.cut()
         while self._spares:
             self._disk.remove(self._spares.pop())
 
@@ -419,11 +463,11 @@ class Journal:
         total, limit = self.total_bytes, self._segment_limit
         slack = min(self._settings.quiet_slack_bytes, limit) if is_quiet else limit
         small_segments = len(state.older) - 2 * (total // limit)
-        return (
-            state.use.of(min(state.older)) == 0
-            or total > 2 * (self.needed_bytes + slack)
-            or small_segments > self._settings.small_segments_max_count
-        )
+        is_too_large = total > 2 * (self.needed_bytes + slack)
+        has_too_many_files = small_segments > self._settings.small_segments_max_count
+        bytes_to_copy = state.use.of(min(state.older))
+        # A copy that fills the disk would stop the node, and again after each start.
+        return bytes_to_copy == 0 or ((is_too_large or has_too_many_files) and self._has_room_for(bytes_to_copy))
 
     @property
     def _segment_limit(self) -> int:

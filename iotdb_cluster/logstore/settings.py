@@ -26,6 +26,11 @@ class JournalSettings:
     small_segments_max_count: int = 8
     """Limit on small segments. Every start begins a new segment, however small the last one is."""
 
+    @property
+    def fill_step_bytes(self) -> int:
+        """While batches are small, the newest segment is filled ahead with so many zeros at a time."""
+        return min(MIB // 4, self.segment_max_bytes // 4)
+
     def __post_init__(self) -> None:
         # Smaller segments would consist mostly of headers.
         if min(self.segment_max_bytes, self.carry_over_step_bytes) < SMALLEST_BYTES:

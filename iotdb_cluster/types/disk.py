@@ -24,10 +24,16 @@ class AppendFile(Protocol):
         """Make everything written durable. Do not use the file again after a failure."""
 
     def size(self) -> int:
-        """Length of the file, without what `reuse` left behind its end."""
+        """Length of the file, without the space after its end."""
+
+    def bytes_ahead(self) -> int:
+        """The space after the end, which is from `reuse` or `fill_ahead`. Writes into it do not grow the file."""
+
+    def fill_ahead(self, count: int) -> None:
+        """Add so many zeros to the space after the end. The next `sync` makes them durable."""
 
     def cut(self) -> None:
-        """Durably remove what `reuse` left behind the end."""
+        """Durably remove the space after the end."""
 
     def close(self) -> None:
         """Close without a sync."""
@@ -72,6 +78,8 @@ class Disk(Protocol):
 
         The rest stays behind the end until it is overwritten. That takes about half as long as to let a file grow,
         because the file system need not record new space with each sync.
+
+        Both names may be the same, to write a file's own content again without room for a copy.
         """
 
     def write_durably(self, path: str, data: Bytes) -> None:

@@ -39,6 +39,8 @@ class _File:
     holes: list[tuple[int, int, bytes]] = field(default_factory=list)
     old: bytes = b""
     uncut: bytes = b""
+    unsynced_zeros: int = 0
+    """So many bytes at the end of `old` are filled ahead, and not synced."""
 
     @property
     def whole(self) -> bytes:
@@ -52,6 +54,9 @@ class _File:
 
     def cut_power(self, random: Random) -> None:
         """Each sector that is not synced has its new or its old content, whatever the others have."""
+        if self.unsynced_zeros:
+            grown = random.choice((bytes, random.randbytes))(random.randint(0, self.unsynced_zeros))
+            self.old = self.old[: -self.unsynced_zeros] + grown
         self.holes.append((self.durable_to, len(self.content), self.before))
         if self.uncut and random.random() < 0.5:
             self.old = self.uncut
@@ -69,6 +74,7 @@ class _File:
         """Everything is synced; that does not bring back what a failed sync lost."""
         self.content, self.old, self.uncut = bytearray(self.whole), b"", b""
         self.durable_to = len(self.content)
+        self.unsynced_zeros = 0
 
 
 def _mix(content: bytearray, start: int, stop: int, before: bytes, random: Random) -> None:
@@ -125,6 +131,18 @@ class SimAppendFile:
     def size(self) -> int:
         """Bytes in the file, without those of the one whose space it reuses."""
         return len(self._file.content)
+
+    def bytes_ahead(self) -> int:
+        return max(0, len(self._file.old) - len(self._file.content))
+
+    def fill_ahead(self, count: int) -> None:
+        """Add zeros after the end. Until they are synced, a power cut may leave fewer, or garbage."""
+        self._check("write")
+        self._failed = True
+        self._disk.step("before_write", self._path)
+        self._disk.fill(self._path, self._file, count)
+        self._disk.step("after_write", self._path)
+        self._failed = False
 
     def cut(self) -> None:
         """Remove what the earlier file left behind the end."""
@@ -259,7 +277,8 @@ class SimDisk:
 
     def size(self, path: str) -> int:
         """Bytes of a file."""
-        return len(self._file(path).whole)
+        file = self._file(path)
+        return max(len(file.content), len(file.old))
 
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
         """Bytes of a file from `offset`, at most `length`; fewer at its end."""
@@ -303,8 +322,11 @@ class SimDisk:
         self.step("after_write", old)
         self.step("before_sync", old)
         self.sync_file(old, file)
+        # The pages of an earlier failed sync were dirty again, so this one has written them.
+        file.holes = [hole for hole in file.holes if hole[1] > len(data)]
         self.step("after_sync", old)
-        self._rename({checked_path(new): file, old: None}, new)
+        if new != old:
+            self._rename({checked_path(new): file, old: None}, new)
         return SimAppendFile(self, new, file)
 
     def write_durably(self, path: str, data: Bytes) -> None:
@@ -345,10 +367,17 @@ class SimDisk:
         """Add a write that is not synced yet."""
         self._refuse("write", path)
         # The sum over all files is only worth its time where the disk can be full.
-        if self.capacity_bytes < 1 << 40 and len(data) > (free := self.free_bytes()):
+        ahead = max(0, len(file.old) - len(file.content))
+        if self.capacity_bytes < 1 << 40 and len(data) > (free := self.free_bytes() + ahead):
             file.content += bytes(data[: self._random.randint(0, free)])
             raise StorageFailure("write", path, "no space left on device")
         file.content += data
+
+    def fill(self, path: str, file: _File, count: int) -> None:
+        """Add zeros after the end of a file."""
+        self._refuse("write", path)
+        file.old = file.old.ljust(len(file.content), b"\0") + bytes(count)
+        file.unsynced_zeros += count
 
     def sync_file(self, path: str, file: _File) -> None:
         """Make what was written durable, or lose it and say so."""
@@ -362,6 +391,7 @@ class SimDisk:
             file.durable_to = len(file.content)
             raise
         file.durable_to, file.uncut = len(file.content), b""
+        file.unsynced_zeros = 0
 
     def _file(self, path: str) -> _File:
         file = self._files.get(checked_path(path))
