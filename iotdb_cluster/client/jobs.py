@@ -73,6 +73,7 @@ class JobReporter:
         self._reason = ""
         self._last_fault: _Noted | None = None
         self._last_drop: _Noted | None = None
+        self._drop_if_restarted: str | None = None
         self._due_at_s = now_s()
         self._logged_failure: type[RequestError] | None = None
 
@@ -94,6 +95,10 @@ class JobReporter:
             self._hasten()
         self._last_drop = _Noted(text, self._now_s())
 
+    def note_drop_if_restarted(self, text: str) -> None:
+        """As `note_drop`, but only if an earlier run of this job has made progress. The next report finds that out."""
+        self._drop_if_restarted = text
+
     def report_if_due(self) -> None:
         """The first call reports at once. It costs next to nothing while no report is due."""
         if self._now_s() >= self._due_at_s:
@@ -103,6 +108,7 @@ class JobReporter:
         """True if the cluster has recorded the report."""
         try:
             self._session.report_job(self._status(), within_ms=self._timeout_ms)
+            self._report_drop_of_restart()
         except RequestError as error:
             is_too_old = isinstance(error, Unsupported)
             self._due_at_s = self._now_s() + (self._interval_s if is_too_old else min(RETRY_S, self._interval_s))
@@ -125,6 +131,18 @@ class JobReporter:
         self._enter(JobState.FINISHED, "")
         self.report_now()
 
+    def _report_drop_of_restart(self) -> None:
+        """This follows a report that has succeeded, because a query has the session's longer timeout."""
+        if self._drop_if_restarted is None:
+            return
+        with self._session.query("SHOW JOBS") as result:
+            jobs = [dict(zip(result.columns, row, strict=True)) for row in result]
+        if any(job["Progress"] for job in jobs if (job["Kind"], job["Name"]) == (self._kind, self._name)):
+            log.error("job_dropped_data", kind=self._kind, name=self._name, reason=self._drop_if_restarted)
+            self.note_drop(self._drop_if_restarted)
+        self._drop_if_restarted = None
+        self._session.report_job(self._status(), within_ms=self._timeout_ms)
+
     def _enter(self, state: JobState, reason: str) -> None:
         if state is not self._state:
             self._hasten()
@@ -145,7 +163,8 @@ class JobReporter:
             interval_ms=round(self._interval_s * 1_000),
             state=self._state,
             reason=self._reason,
-            progress=self.progress,
+            # The progress of this run must not be taken for that of an earlier one.
+            progress=self.progress if self._drop_if_restarted is None else None,
             counts=tuple(self.counts.items()),
             last_fault=incident_of(self._last_fault),
             last_drop=incident_of(self._last_drop),

@@ -64,6 +64,14 @@ class _Receipt(NamedTuple):
     packet_id: int
 
 
+class Loss(NamedTuple):
+    """Messages that the broker has not kept for the subscriber."""
+
+    text: str
+    needs_earlier_run: bool = False
+    """The first connection has found no session. That is a loss only if an earlier process has had one."""
+
+
 class Broker:
     """For one thread, which must call `receive` regularly."""
 
@@ -82,6 +90,7 @@ class Broker:
         self._unconfirmed: dict[int | None, str] = {}
         """The filters that the broker has yet to confirm, by the packet id of their request."""
         self._resumes_session = False
+        self._losses: list[Loss] = []
         self._copies = CopyDetector()
         self._last_failure = ""
         self._refusal: str | None = None
@@ -149,6 +158,12 @@ class Broker:
         del self.held[:count], self._receipts[:count]
         self._held_bytes = sum([len(each.payload) + len(each.topic) for each in self.held])
 
+    def take_losses(self) -> list[Loss]:
+        """The losses since the last call."""
+        losses = self._losses
+        self._losses = []
+        return losses
+
     def close(self) -> None:
         """Disconnect. The session stays, and collects messages until the next start."""
         self._is_closing = True
@@ -185,8 +200,8 @@ class Broker:
             else:
                 self._failed(str(reason))
             return
-        if self._has_subscribed and self._settings.client_id and not flags.session_present:
-            log.error("broker_lost_session", broker=self._name, effect="the messages that it kept for us are lost")
+        if self._settings.client_id and not flags.session_present:
+            self._note_missing_session()
         self._last_failure = ""
         log.info("broker_connected", broker=self._name, resumes_session=flags.session_present)
         self._resumes_session, self._copies = flags.session_present, CopyDetector()
@@ -195,6 +210,24 @@ class Broker:
             self._subscribe(topic, has_identifiers=has_identifiers): topic
             for topic in without_covered(self._settings.topics)
         }
+
+    def _note_missing_session(self) -> None:
+        if self._has_subscribed:
+            log.error("broker_lost_session", broker=self._name, effect="the messages that it kept for us are lost")
+        text = (
+            f"the broker {self._name} has lost the session, and any messages since the last connection; "
+            f"turn on its persistence, and let no other client use the id {self._settings.client_id}"
+        )
+        self._losses.append(Loss(text, needs_earlier_run=not self._has_subscribed))
+
+    def _note_qos_0(self, topic: str) -> None:
+        log.warning("broker_grants_qos_0", topic=topic, effect="messages are lost during an outage")
+        if self._resumes_session:
+            text = (
+                f"the broker {self._name} grants only QoS 0 for {topic}, so any messages since the last connection "
+                "are lost; allow QoS 1 there"
+            )
+            self._losses.append(Loss(text))
 
     def _subscribe(self, topic: str, *, has_identifiers: bool) -> int | None:
         """Return the packet id of the request."""
@@ -220,7 +253,7 @@ class Broker:
                 client.disconnect()
                 return
             if reason.value == 0:
-                log.warning("broker_grants_qos_0", topic=topic, effect="messages are lost during an outage")
+                self._note_qos_0(topic)
         del self._unconfirmed[packet_id]
         if not self._unconfirmed:
             self._has_subscribed = True

@@ -88,7 +88,8 @@ class Decoder:
             time = first_times[row]
             if not is_stated[row]:
                 if messages[position].is_retained:
-                    continue  # It was measured at an unknown time.
+                    decoded.remarks.note_retained(position)
+                    continue
                 time = self._arrivals.next_time([(device, name) for name in (*values, *marks)], time)
             if marks:
                 decoded.marks += [Point(position, device, node_of(name), time, text) for name, text in marks.items()]
@@ -115,7 +116,9 @@ class Decoder:
             is_stated = times != self._precision.from_ns(_NO_TIME_NS)
             is_kept = self._checked(messages, positions, times, arrivals, is_stated, decoded.remarks)
             for row in np.flatnonzero(~is_kept).tolist():
-                if not messages[positions[row]].is_retained:
+                if messages[positions[row]].is_retained:
+                    decoded.remarks.note_retained(positions[row])
+                else:
                     head, shape = head_of(rows.devices[row]), rows.shapes[rows.shape_of[row]]
                     series = [(head, each.name) for each in shape if each]
                     times[row], is_kept[row] = self._arrivals.next_time(series, int(arrivals[row])), True

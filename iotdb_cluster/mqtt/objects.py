@@ -1,5 +1,6 @@
 """Splits a JSON object into rows, and takes their times, devices and measurements from its keys."""
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -8,6 +9,7 @@ from iotdb_cluster.mqtt.mapping import TIME_KEYS, VALUE_KEYS, Mapping
 from iotdb_cluster.mqtt.message import BadMessage
 from iotdb_cluster.mqtt.payloads import Objects, objects_in
 from iotdb_cluster.mqtt.remarks import About, Remarks
+from iotdb_cluster.mqtt.times import form_of
 from iotdb_cluster.mqtt.values import NUMBER_TYPES
 from iotdb_cluster.types.paths import MAX_PATH_CHARACTERS
 
@@ -15,6 +17,9 @@ LIST_MAX_ITEMS = 32
 """A longer list is rather a waveform or a log. It would create a series for each item."""
 
 _SINGLE_TYPES = frozenset({bool, int, float, str})
+
+_NAME_OF_TIME = re.compile(r"(?i:timestamp|epoch|(?:^|_)(?:ts|date|(?:date|unix)?time)(?:$|_)|_at$)|Time|[a-z]At$")
+"""Such as `timestamp_ms`, `received_at` and `eventTime`, but not `uptime`."""
 
 _Objects = list[dict[str, Any]]
 
@@ -39,6 +44,7 @@ class ObjectReader:
         self._measurement_names = _names_of([mapping.measurement_key])
         self._row_names = frozenset(_names_of(mapping.row_keys))
         self._no_outer_row = Row((None,) * len(mapping.device_keys), None, {})
+        self._examined_names: set[str] = set()
 
     def rows(self, position: int, topic: str, record: dict[str, Any], outer: Row | None = None) -> Iterator[Row]:
         """The object itself, and then the rows in its lists. These inherit its time and its device."""
@@ -127,6 +133,13 @@ class ObjectReader:
             text = f"the list '{shown(name)}' is stored as one string; {', and '.join(options)}"
             self._remarks.note(position, About.LIST, name, text)
 
+    def _note_unused_times(self, position: int, values: dict[str, Any]) -> None:
+        self._examined_names.update(values)
+        for name, value in values.items():
+            if _NAME_OF_TIME.search(name) and form_of(value) is not None:
+                text = f"the message gets the time of its arrival; --time-key '{shown(name)}' takes that key instead"
+                self._remarks.note(position, About.UNUSED_TIME, name, text)
+
     def _note_missing_keys(self, position: int, topic: str, row: Row, measurement: str | None) -> None:
         mapping = self._mapping
 
@@ -134,6 +147,8 @@ class ObjectReader:
             text = f"the message lacks the key of {option} '{key}', so {effect}"
             self._remarks.note(position, About.MISSING_KEY, f"{topic} {key}", text)
 
+        if row.time is None and mapping.time_keys is None and not self._examined_names.issuperset(row.values):
+            self._note_unused_times(position, row.values)
         if row.time is None and mapping.time_keys and self._time_names:
             note("--time-key", mapping.time_keys[0], "it gets the time of its arrival")
         for key, level in zip(mapping.device_keys, row.levels, strict=True):

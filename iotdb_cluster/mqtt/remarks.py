@@ -14,6 +14,8 @@ class About(Enum):
     UNIT = auto()
     LIST = auto()
     MISSING_KEY = auto()
+    UNUSED_TIME = auto()
+    RETAINED = auto()
     WRONG_TIME = auto()
     TIME_AHEAD = auto()
     SAME_TIME = auto()
@@ -43,6 +45,11 @@ class Remarks:
         """Each unit gets a notice, because a device that changes from W to kW makes its series wrong."""
         if unit:
             self.note(position, About.UNIT, f"{name} {unit}", f"'{name}' is stored without its unit '{unit}'")
+
+    def note_retained(self, position: int) -> None:
+        """All topics share one notice, because a first run may get thousands of retained messages."""
+        text = "retained messages without a time are skipped, because their age is unknown; new messages are stored"
+        self.note(position, About.RETAINED, "", text)
 
     def copy(self) -> "Remarks":
         return Remarks(dict(self.refused), dict(self.notices))

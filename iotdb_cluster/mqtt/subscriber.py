@@ -118,6 +118,7 @@ class Subscriber:
 
     def _receive(self, wait_s: float) -> None:
         self._broker.receive(wait_s)
+        self._note_losses()
         if time.monotonic() >= self._logs_at_s:
             self._logs_at_s = time.monotonic() + REPORT_S
             self._bad_at_last_log, self._notices_left = self.counts.bad_messages, NOTICES_LOGGED
@@ -129,6 +130,16 @@ class Subscriber:
             else:
                 self._job.note_working()
             self._job.report_if_due()
+
+    def _note_losses(self) -> None:
+        losses = self._broker.take_losses()
+        if self._job is None:
+            return
+        for loss in losses:
+            if loss.needs_earlier_run:
+                self._job.note_drop_if_restarted(loss.text)
+            else:
+                self._job.note_drop(loss.text)
 
     def _count(self, messages: Sequence[Message], stored: Stored) -> None:
         for position, reason in sorted(stored.remarks.refused.items()):

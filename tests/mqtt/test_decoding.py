@@ -374,3 +374,17 @@ def test_a_shared_filter_without_its_group():
 )
 def test_a_filter_that_another_one_covers_is_left_out(filters, kept):
     assert kept == without_covered(filters)
+
+
+@pytest.mark.parametrize("payload", ["21.5", '{"v": 1}', "m v=1"])
+def test_skipped_retained_messages_get_one_notice(payload):
+    (notice,) = notices(*(message(payload, f"hall/{number}", is_retained=True) for number in range(100)))
+    assert "retained messages without a time are skipped" in notice
+
+
+@pytest.mark.parametrize(("key", "time"), [("timestamp_ms", 1700000000000), ("received_at", THEN), ("eventTime", THEN)])
+def test_a_key_that_looks_like_the_time_gets_a_notice(key, time):
+    sent = message(json.dumps({key: time, "uptime": 1700000000, "cycle_time": 12}))
+    (notice,) = notices(sent)
+    assert f"--time-key '{key}'" in notice
+    assert [] == notices(sent, time_keys=[key])

@@ -276,14 +276,49 @@ def test_a_cluster_without_jobs_gets_the_points(root, mosquitto, subscribe, even
     assert ([(T + 1, 1)], 1) == (rows(root, "SELECT v FROM root.p.d"), len(events("job_not_reported")))
 
 
+def last_drop(root, name):
+    with root.query("SHOW JOBS") as result:
+        found = [dict(zip(result.columns, row, strict=True)) for row in result]
+    (job,) = [each for each in found if each["Name"] == name]
+    return job["LastDrop"]
+
+
 def test_a_broker_that_has_lost_the_session_is_reported(root, mosquitto, subscribe, events):
-    with subscribe() as subscriber:
+    with subscribe(client_id="running", is_job=True) as subscriber:
         mosquitto.kill()
         mosquitto.start()
         wait_for(lambda: len(events("broker_subscribed")) == 2, "it has subscribed again")
         mosquitto.publish(("d", reading(1)))
         wait_for_messages(subscriber, 1)
     assert 1 == len(events("broker_lost_session"))
+    assert "has lost the session" in last_drop(root, "running")
+    root.execute("DROP JOB mqtt 'running'")
+
+
+@pytest.mark.parametrize("protocol", ["5", "3.1.1"])
+def test_a_session_that_was_lost_while_the_subscriber_was_away_is_reported(root, mosquitto, subscribe, protocol):
+    def drop_after_a_run():
+        with subscribe(client_id="away", protocol=protocol, is_job=True) as subscriber:
+            mosquitto.publish(("d", reading(1)))
+            wait_for_messages(subscriber, 1)
+        return last_drop(root, "away")
+
+    assert [None, None] == [drop_after_a_run(), drop_after_a_run()]
+    mosquitto.kill()
+    mosquitto.start()
+    assert "has lost the session" in drop_after_a_run()
+    root.execute("DROP JOB mqtt 'away'")
+
+
+def test_a_pause_at_a_broker_without_qos_1_is_a_loss(tmp_path, events):
+    def certain_losses():
+        with closing(Broker(BrokerSettings("127.0.0.1", mosquitto.port, ["#"], "one"))) as broker:
+            wait_for(lambda: broker.receive(0.02) or not broker.is_starting, "it has subscribed")
+        return [loss.text for loss in broker.take_losses() if not loss.needs_earlier_run]
+
+    with Mosquitto(tmp_path / "mosquitto", *free_ports(1), "max_qos 0", "allow_anonymous true") as mosquitto:
+        assert [] == certain_losses()
+        assert "grants only QoS 0 for #" in certain_losses()[0]
 
 
 def test_tls_with_a_client_certificate_and_a_login(tmp_path, events):
