@@ -36,6 +36,7 @@ def application(gateway: Gateway) -> Starlette:
         "POST /api/v2/write": collectors.write_v2,
         "POST /api/v3/write_lp": collectors.write_v3,
         "GET POST /query": collectors.query,
+        "POST /api/v2/query": influx.refuse_flux,
     }
     with_errors_of_iotdb: dict[str, Handler] = {
         "GET /grafana/v1/login": grafana.login,

@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
+from iotdb_cluster.columns.mistaken_units import mistaken_units
 from iotdb_cluster.line_protocol.regular_lines import regular_lines
 from iotdb_cluster.line_protocol.values import HIDDEN, INT64, LineRefused, offsets_in, shown, values_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
@@ -85,33 +86,59 @@ class _Split:
     refused: dict[int, str] = field(default_factory=dict)
 
 
-def parse(body: bytes, precision: str, now_ns: int, cluster: Precision = Precision.MS) -> Iterator[Batch]:
+class _TimeRules(NamedTuple):
+    """The arguments of `parse` that concern times."""
+
+    precision: str
+    now_ns: int
+    cluster: Precision
+    recent_ns: int | None
+
+    def refusals(self, times_ns: NDArray[np.int64]) -> dict[int, str]:
+        """The reasons of the rows whose time is in a coarser unit than `precision`."""
+        if self.recent_ns is None or self.precision == "auto":
+            return {}
+        unit_ns = PRECISIONS[self.precision]
+        sent = times_ns // unit_ns
+        return {
+            row: f"the time {sent[row]} is in January 1970 with precision={self.precision}: set precision={unit}"
+            for row, unit in mistaken_units(sent, unit_ns, self.cluster, self.recent_ns).items()
+        }
+
+
+def parse(
+    body: bytes, precision: str, now_ns: int, cluster: Precision = Precision.MS, *, recent_ns: int | None = None
+) -> Iterator[Batch]:
     """Parse all lines of `body`. A malformed line does not affect the others.
 
     `precision` is the unit of their times, one of `PRECISIONS`. The result has times in the unit of the `cluster`.
+    A line without a time gets `now_ns`. With `recent_ns`, the present time, lines with `mistaken_units` are refused.
     """
+    rules = _TimeRules(precision, now_ns, cluster, recent_ns)
     at, number = 0, 1
     while at < len(body):
         end = body.find(b"\n", at + BATCH_CHARACTERS) + 1 or len(body)
-        batch = _regular_batch(body[at:end], number, precision, cluster)
+        batch = _regular_batch(body[at:end], number, rules)
         if batch is None:
-            yield from _parse_any(body[at:], number, precision, now_ns, cluster)
+            yield from _parse_any(body[at:], number, rules)
             return
         yield batch
         at, number = end, number + batch.line_count
 
 
-def _regular_batch(text: bytes, number: int, precision: str, cluster: Precision) -> Batch | None:
+def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
     """Parse lines, of which the first has this number. None unless all are regular, with valid heads and times."""
     lines = regular_lines(text if text.endswith(b"\n") else text + b"\n")
     if lines is None or not _are_heads(lines.heads):
         return None
-    unit_ns = PRECISIONS[precision]
+    unit_ns = PRECISIONS[rules.precision]
     if int(lines.times.max()) * unit_ns not in INT64:
         return None
-    times_ns = lines.times * (_guessed_units_ns(lines.times) if precision == "auto" else unit_ns)
-    values, numbers = values_of(lines.fields, cluster), range(number, number + len(times_ns))
-    times = times_ns // (10**9 // cluster.per_second)
+    times_ns = lines.times * (_guessed_units_ns(lines.times) if rules.precision == "auto" else unit_ns)
+    if rules.refusals(times_ns):
+        return None
+    values, numbers = values_of(lines.fields, rules.cluster), range(number, number + len(times_ns))
+    times = times_ns // (10**9 // rules.cluster.per_second)
     rows = MixedRows(lines.heads, times, values.shapes, values.shape_of, values.starts, values.numbers, ())
     refused = {numbers[row]: reason for row, reason in values.refused.items()}
     return _only_written(Batch(rows, numbers, refused, len(numbers)), ())
@@ -124,7 +151,7 @@ def _are_heads(texts: Sequence[str]) -> bool:
         return False
 
 
-def _parse_any(body: bytes, number: int, precision: str, now_ns: int, cluster: Precision) -> Iterator[Batch]:
+def _parse_any(body: bytes, number: int, rules: _TimeRules) -> Iterator[Batch]:
     """Parse any lines, of which the first has this number."""
     # Bytes that are not UTF-8 become surrogates. `_split` refuses only the lines that contain them.
     text = body.decode(errors="surrogateescape")
@@ -132,16 +159,16 @@ def _parse_any(body: bytes, number: int, precision: str, now_ns: int, cluster: P
     at = 0
     while at < len(text):
         split = _split(text, at, number, is_utf8=is_utf8, careful=False)
-        batch = _batch(split, precision, now_ns, cluster)
+        batch = _batch(split, rules)
         if batch is None:
             split = _split(text, at, number, is_utf8=is_utf8, careful=True)
-            batch = _batch(split, precision, now_ns, cluster)
+            batch = _batch(split, rules)
             assert batch is not None, "the full parser passes on only lists of name=value"
         yield batch
         at, number = split.end, split.next_number
 
 
-def _batch(split: _Split, precision: str, now_ns: int, cluster: Precision) -> Batch | None:
+def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
     """None if a line that seemed simple is malformed."""
     count, refused = len(split.lines) + len(split.refused), split.refused
     if not split.lines:
@@ -151,20 +178,23 @@ def _batch(split: _Split, precision: str, now_ns: int, cluster: Precision) -> Ba
     offsets = offsets_in(fields)
     if offsets is None:
         return None
-    values = values_of(offsets, cluster)
+    values = values_of(offsets, rules.cluster)
     refused |= {numbers[row]: reason for row, reason in values.refused.items()}
-    times_ns = _times_ns(time_texts, precision, now_ns)
+    times_ns = _times_ns(time_texts, rules.precision, rules.now_ns)
     out_of_range: list[int] = []
     if min(times_ns) not in INT64 or max(times_ns) not in INT64:
         out_of_range = [row for row, time in enumerate(times_ns) if time not in INT64]
         for row in out_of_range:
-            advice = wrong_unit(int(time_texts[row]), f"precision={precision}")
+            advice = wrong_unit(int(time_texts[row]), f"precision={rules.precision}")
             refused[numbers[row]] = f"{advice}: set the parameter precision to the unit of your times"
             times_ns[row] = 0
-    times = np.array(times_ns, np.int64) // (10**9 // cluster.per_second)
+    exact_times = np.array(times_ns, np.int64)
+    too_early = rules.refusals(exact_times)
+    refused |= {numbers[row]: reason for row, reason in too_early.items()}
+    times = exact_times // (10**9 // rules.cluster.per_second)
     texts = [text.encode() for text in split.texts]
     rows = MixedRows(heads, times, values.shapes, values.shape_of, values.starts, values.numbers, texts)
-    return _only_written(Batch(rows, numbers, refused, count), out_of_range)
+    return _only_written(Batch(rows, numbers, refused, count), [*out_of_range, *too_early])
 
 
 def _only_written(batch: Batch, left_out: Sequence[int]) -> Batch:

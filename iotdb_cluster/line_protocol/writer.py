@@ -62,7 +62,8 @@ class LineWriter:
         outcome = Outcome()
         denied: list[RequestError] = []
         row_count = 0
-        for batch in parse(data, precision, time.time_ns(), session.precision):
+        now_ns = time.time_ns()
+        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns):
             outcome.line_count += batch.line_count
             outcome.refused |= batch.refused
             row_count += len(batch.rows)

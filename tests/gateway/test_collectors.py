@@ -333,3 +333,9 @@ def test_five_thousand_idle_connections_leave_room_for_the_next_request(node: Ru
             assert 204 == busy.post("/write", "m v=1", db=database).status
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+def test_a_flux_query_is_told_what_to_use(http: Http) -> None:
+    response = http.post("/api/v2/query?org=works", {"query": 'from(bucket: "works")'})
+    assert (400, "invalid") == (response.status, response.json["code"])
+    assert "no Flux: query it in SQL" in response.json["message"]

@@ -96,3 +96,14 @@ def test_users_see_their_own_writes_on_all_nodes(tmp_path: Path, monkeypatch: py
         nodes[2].stop()
         assert ["anna"] == [row[0] for row in listed(root)]
         assert f":{nodes[2].meta_address[1]} are missing" in (root.warning or "")
+
+
+@pytest.mark.parametrize("route", ["/write?db=", "/api/v2/write?bucket=", "/api/v3/write_lp?precision=nanosecond&db="])
+def test_milliseconds_as_nanoseconds_are_refused_and_listed(http: Http, session: Session, database: str, route) -> None:
+    before = sum(count for _, _, count, _ in listed(session, "set precision=ms"))
+    response = http.post(route + database, b"m x=1 1700000000000")
+    assert 400 == response.status
+    assert "set precision=ms" in response.json["error"]
+    assert before + 1 == sum(count for _, _, count, _ in listed(session, "set precision=ms"))
+    assert 204 == http.post(route + database, b"m x=2 1000").status
+    assert [(0, 2.0)] == [tuple(row) for row in session.query(f"SELECT x FROM root.{database}.m")]

@@ -10,6 +10,7 @@ from iotdb_cluster.line_protocol import parser
 from iotdb_cluster.line_protocol.parser import Head, head_of, parse
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of
+from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 from tests.counting import calls_in
 
@@ -307,3 +308,32 @@ def test_every_name_and_text_comes_back_as_it_was_written(m: str, key: str, tag:
 def test_any_bytes_are_parsed_or_refused(body: bytes) -> None:
     for batch in parse(body, "ns", NOW_MS * 1_000_000):
         assert batch.line_count == len({*batch.line_numbers, *batch.refused})
+
+
+@pytest.mark.parametrize("fields", ["v=1", 'v="not regular"'])
+@pytest.mark.parametrize(
+    ("time", "precision", "cluster", "fitting"),
+    [
+        (1_790_000_000, "ns", "ms", "s"),
+        (1_790_000_000_000, "ns", "ms", "ms"),
+        (1_790_000_000_000_000, "n", "ms", "us"),
+        (1_790_000_000, "us", "ms", "s"),
+        (1_790_000_000_123, "u", "ms", "ms"),
+        (1_790_000_000_123, "ns", "us", "ms"),
+        # The cluster keeps all digits of these.
+        (1_790_000_000_123, "ns", "ns", None),
+        (1_790_000_000, "ms", "ms", None),
+        (1_790_000_000_000, "auto", "ms", None),
+        # These are recent in no coarser unit.
+        (1_000, "ns", "ms", None),
+        (10**9, "ns", "ms", None),
+        (3 * 10**9, "ns", "ms", None),
+        (1_790_000_000_000_000, "us", "ms", None),
+    ],
+)
+def test_a_recent_time_in_a_coarser_unit_is_refused(fields, time, precision, cluster, fitting) -> None:
+    body = f"m {fields} 5\nm {fields} {time}\n".encode()
+    (batch,) = parse(body * 100, precision, 0, Precision(cluster), recent_ns=1_800_000_000 * 10**9)
+    reason = f"the time {time} is in January 1970 with precision={precision}: set precision={fitting}"
+    assert (dict.fromkeys(range(2, 201, 2), reason) if fitting else {}) == batch.refused
+    assert 200 == len(batch.rows) + len(batch.refused)

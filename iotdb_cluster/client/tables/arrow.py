@@ -4,6 +4,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import tzinfo
+from time import time_ns
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import numpy as np
@@ -12,6 +13,7 @@ import pyarrow.compute as pc
 from numpy.typing import ArrayLike, NDArray
 
 from iotdb_cluster.client.tables.local_times import utc_times_in_order
+from iotdb_cluster.columns.mistaken_units import UNITS_NS, mistaken_units
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.paths import stored_node
 from iotdb_cluster.types.precision import Precision
@@ -105,6 +107,8 @@ def times_of(
         column = given if isinstance(given, pa.ChunkedArray) else pa.chunked_array([pa.array(given, from_pandas=True)])
         _check_complete(name, column)
         kind = column.type
+        if pa.types.is_timestamp(kind):
+            _check_unit(name, column, precision)
         if pa.types.is_timestamp(kind) or pa.types.is_date(kind):
             target = pa.timestamp(precision.value, kind.tz if pa.types.is_timestamp(kind) else None)
             column = pc.cast(column, options=pc.CastOptions(target, allow_time_truncate=True))
@@ -112,6 +116,20 @@ def times_of(
             raise ValueRefused(f"{name}: times are timestamps or integers ({precision}), not {kind}")
         times: NDArray[np.int64] = column.cast(pa.int64()).to_numpy()
     return utc_times_in_order(times, zone, precision, devices) if is_local(kind) else times
+
+
+def _check_unit(name: str, timestamps: pa.ChunkedArray, precision: Precision) -> None:
+    """`pandas.to_datetime` takes numbers for nanoseconds unless it is told otherwise.
+
+    One column has one unit. If only some of its times look mistaken, it rather counts the time since a start.
+    """
+    numbers = timestamps.cast(pa.int64()).to_numpy()
+    units = mistaken_units(numbers, UNITS_NS[timestamps.type.unit], precision, time_ns())
+    if units and len(units) == len(numbers):
+        raise ValueRefused(
+            f"{name}: the time {numbers[0]} {timestamps.type.unit} is in January 1970: "
+            f"convert the numbers with their unit, as in pandas.to_datetime(numbers, unit='{units[0]}', utc=True)"
+        )
 
 
 @contextmanager

@@ -72,6 +72,15 @@ def settings(call: Call) -> Response:
     return JSONResponse({"config": {"line.proto.support.versions": [1]}})
 
 
+def refuse_flux(call: Call) -> Response:
+    """POST `/api/v2/query`."""
+    raise HttpRefused(
+        HTTPStatus.BAD_REQUEST,
+        "this server takes InfluxDB's writes, but has no Flux: query it in SQL, with a client of PostgreSQL "
+        "(docs/standard-sql.md) or with POST /rest/v2/query",
+    )
+
+
 class Collectors:
     """Writes by line protocol, and the InfluxQL statements that clients send before their first write."""
 

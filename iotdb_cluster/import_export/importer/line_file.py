@@ -4,6 +4,7 @@ import codecs
 import re
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from time import time_ns
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -131,7 +132,7 @@ class LineFile:
 
     def _batches(self) -> Iterator[tuple[Piece, Batch]]:
         for piece in self.pieces():
-            for batch in parse(piece.data, self.layout.time_format, _NO_TIME_NS, self._precision):
+            for batch in parse(piece.data, self.layout.time_format, _NO_TIME_NS, self._precision, recent_ns=time_ns()):
                 yield piece, batch
 
     def _above(self, piece: Piece) -> str:
