@@ -20,6 +20,7 @@ from bench.workloads import (
     spread,
     standard,
     ttl,
+    wear,
     weighted,
     writes,
 )
@@ -56,6 +57,8 @@ WORKLOADS = {
     "walk": Workload(files.walk),
     "kinds": Workload(files.kinds),
     "history": Workload(history.history, beside=("release", "duckdb")),
+    "late": Workload(wear.late),
+    "wear": Workload(wear.wear),
     "weighted": Workload(weighted.weighted, beside=("duckdb",)),
     "ttl": Workload(ttl.ttl),
     "sparse": Workload(cardinality.sparse),
