@@ -361,8 +361,8 @@ class Corruption(Fault):
         super().__init__(f"{path}, offset {offset}: {what}; {way_out or CHECK}")
         self.path = path
         self.offset = offset
-        self.what = what if way_out is None else f"{what}; {way_out}"
-        """The message without file and offset, for callers that print them separately."""
+        self.what = what
+        """The damage alone, without file, offset and advice."""
 
 
 class UnreadableEntry(Fault):

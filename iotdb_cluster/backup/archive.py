@@ -204,7 +204,7 @@ class Archive:
         except Corruption as damage:
             way_out = "delete it; the next backup copies it again if the cluster still has it"
             where = f"{self.place.name}/{damage.path}"
-            raise Corruption(where, damage.offset, damage.what.partition(";")[0], way_out) from damage
+            raise Corruption(where, damage.offset, damage.what, way_out) from damage
 
     def readable(self, on_damage: Callable[[Corruption], None]) -> Iterator[BackupGeneration]:
         """The generations that are not damaged, newest first."""

@@ -190,7 +190,7 @@ def _left_out_if_damaged(disk: RealDisk, group: GroupId, say: Callable[[str], No
     except Corruption as damage:
         if group == META_GROUP:
             raise
-        say(f"{disk.root}: data group {group} is left out: {damage.path}: {damage.what.partition(';')[0]}")
+        say(f"{disk.root}: data group {group} is left out: {damage.path}: {damage.what}")
 
 
 def _replicas_in(directories: Sequence[Path], say: Callable[[str], None]) -> dict[GroupId, list[_Replica]]:

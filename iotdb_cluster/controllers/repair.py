@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.start_files import StartFiles
 from iotdb_cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_directory
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.installs import last_install
@@ -38,7 +39,13 @@ BLOCK_PAUSE_MS = 30
 """The pause after each megabyte that is checked. So the checks use a small part of the disk's speed."""
 
 CHECK_AGAIN_MS = 30 * 24 * 3_600_000
-"""How often all files are read. Disks lose sectors that nobody reads for years."""
+"""How often all data files are read. Disks lose sectors that nobody reads for years."""
+
+START_FILES_AGAIN_MS = 3_600_000
+"""How often the other files are read. They are small, and memory can replace them only until the next start."""
+
+LAST_CHECK_MS = 500
+"""How long a stopping node may check these files, and write them again."""
 
 REPAIR_AGAIN_MS = 500
 """The pause after a repair has failed. It doubles each time, up to `REPAIR_MAX_MS`."""
@@ -75,13 +82,19 @@ class RepairController:
     """`run` is driven by a thread of its own."""
 
     def __init__(
-        self, context: Context, groups: DataGroups, maker: GroupMaker, post_context: Callable[[], None]
+        self,
+        context: Context,
+        groups: DataGroups,
+        maker: GroupMaker,
+        start_files: StartFiles,
+        post_context: Callable[[], None],
     ) -> None:
         """`post_context` tells all data groups what their votes depend on."""
         self._post_context = post_context
         self._context = context
         self._groups = groups
         self._maker = maker
+        self._start_files = start_files
         self._damaged: dict[GroupId, DamagedGroup] = {}
         self._hopeless: set[str] = set()
         """Damaged files of which there is no other copy. Each is logged once."""
@@ -113,14 +126,31 @@ class RepairController:
                 self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
         blocks = self._checked_blocks()
         begun_at_ms = clock.now_ms()
+        start_files_at_ms = begun_at_ms
         while not end.done:
+            if clock.now_ms() - start_files_at_ms >= START_FILES_AGAIN_MS:
+                await self._start_files.check(lambda: end.done)
+                start_files_at_ms = clock.now_ms()
+            await self._start_files.rewrite()
             self._look_for_damage()
             await self._repair_all()
             is_reading = next(blocks, False)
             if not is_reading and clock.now_ms() - begun_at_ms >= CHECK_AGAIN_MS:
                 blocks, begun_at_ms = self._checked_blocks(), clock.now_ms()
-            idle_ms = REPAIR_AGAIN_MS if self._damaged else IDLE_MS
+            idle_ms = REPAIR_AGAIN_MS if self._damaged or self._start_files.has_damage else IDLE_MS
             await pause(Deadline.after(clock, BLOCK_PAUSE_MS if is_reading else idle_ms), end)
+        if any(not self._other_voters(member.raft.membership) for member in self._groups):
+            await self._check_before_stop()
+
+    async def _check_before_stop(self) -> None:
+        """Use the last moment in which memory has a second copy of files that no other node can replace."""
+        clock = self._context.clock
+        deadline = Deadline.after(clock, LAST_CHECK_MS)
+        await self._start_files.check(lambda: deadline.has_passed(clock.now_ms()))
+        await self._start_files.rewrite()
+        while self._start_files.has_damage and not deadline.has_passed(clock.now_ms()):
+            await pause(Deadline.after(clock, CLOSE_POLL_MS))
+            await self._start_files.rewrite()
 
     def _checked_blocks(self) -> Iterator[bool]:
         """Check all files of this node. Return true after each block."""
@@ -268,8 +298,7 @@ class RepairController:
         """Keep the damaged file in another directory. Return the store to fill."""
         disk, damaged, directory = self._context.disk, self._damaged[group], store_directory(NodeId(group))
         path = damaged.damage.path
-        # The path is the directory if no single file is damaged, for example if the files end before the log begins.
-        if path != directory and disk.exists(path):
+        if disk.exists(path):
             disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
         if damaged.store is not None:
             return damaged.store

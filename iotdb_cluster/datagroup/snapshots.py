@@ -15,7 +15,7 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.errors import Busy, DiskNearlyFull, MalformedInput, OutcomeUnknown, UnknownGroup
+from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, MalformedInput, OutcomeUnknown, UnknownGroup
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
 from iotdb_cluster.pending import Pending, backoff_ms
@@ -133,14 +133,22 @@ class SnapshotSender:
 
     def _encode_and_send(self, member: Member, to: Node, kept_from: LogIndex) -> None:
         """In the background, send a snapshot that reaches at least `kept_from`, which is in `_under_way`."""
-        snapshot = member.store.snapshot()
+
+        def report(covered: EntryId, error: Exception | None) -> None:
+            self._context.runtime.call_soon(lambda: self._under_way[member.group].remove(kept_from))
+            self._note_outcome(member.group, to, error)
+            self._context.runtime.post(member.group, SnapshotSent(to.identifier, covered, error is None))
+
+        try:
+            snapshot = member.store.snapshot()
+        except FileDamaged as damage:
+            report(member.store.covered, damage)
+            return
         offer = self.offer(member, snapshot)
 
         def done(error: Exception | None) -> None:
             self._offered.withdraw(offer)
-            self._context.runtime.call_soon(lambda: self._under_way[member.group].remove(kept_from))
-            self._note_outcome(member.group, to, error)
-            self._context.runtime.post(member.group, SnapshotSent(to.identifier, snapshot.covered, error is None))
+            report(snapshot.covered, error)
 
         say = log.debug if (member.group, to) in self._refusals else log.info
         say("snapshot_sent", group=member.group, peer=str(to), index=snapshot.covered.index)

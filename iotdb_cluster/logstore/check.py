@@ -9,6 +9,7 @@ from iotdb_cluster.logstore.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.logstore.journal_reader import Recovered, read_journal, segment_sequences
 from iotdb_cluster.logstore.segment import read_segment, segment_name
 from iotdb_cluster.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile, StoredSnapshot
+from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import META_GROUP
 
@@ -67,7 +68,7 @@ def _damaged_segments(disk: Disk, directory: str) -> list[Finding]:
     for sequence in sequences:
         path = f"{directory}/{segment_name(sequence)}"
         try:
-            scan = read_segment(path, disk.read(path), sequence)
+            scan = read_segment(path, read_stored(disk, path), sequence)
         except Corruption as error:
             findings.append(Finding(path, error.offset, error.what))
         else:

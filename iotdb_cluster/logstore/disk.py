@@ -200,6 +200,10 @@ class RealDisk:
                 length -= len(part)
             return b"".join(parts)
 
+    def uncache(self, path: str) -> None:
+        with _as_storage_failure("read", path), open(self._at(path), "rb", buffering=0) as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
     def view(self, path: str) -> memoryview:
         """The whole file, memory-mapped as long as the result is referenced."""
         with _as_storage_failure("map", path), open(self._at(path), "rb", buffering=0) as file:

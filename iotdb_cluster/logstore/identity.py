@@ -9,13 +9,13 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, Fault, StartRefused
+from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old
 from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, NodeId, Start
 from iotdb_cluster.version import VERSION
 
 IDENTITY_FILE = "identity"
-REJOIN_HINT = "'iotdb-cluster check DIR' shows the damage, 'iotdb-cluster rejoin' brings the node back as a new one"
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,19 +91,19 @@ def decode_identity(data: bytes, path: str = IDENTITY_FILE) -> Identity:
     try:
         content = json.loads(data)
         if content.pop("checksum") != _checksum(content):
-            raise Corruption(path, 0, "the checksum is wrong", REJOIN_HINT)
+            raise Corruption(path, 0, "the checksum is wrong")
         number, release = max(FORMAT_2, content["format"]), content.get("release")
         if number > NEWEST_FORMAT:
             raise release_too_old(f"{path}: the node's directory has format {number}", release)
         identity = replace(_from_fields(content["identity"]), format=number, release=release)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
         offset = error.pos if isinstance(error, json.JSONDecodeError) else 0
-        raise Corruption(path, offset, f"this is not an identity: {error}", REJOIN_HINT) from error
+        raise Corruption(path, offset, f"this is not an identity: {error}") from error
     expected = encode_identity(identity)
     if expected != data:
         pairs = enumerate(zip(expected, data, strict=False))
         offset = next((at for at, (a, b) in pairs if a != b), min(len(expected), len(data)))
-        raise Corruption(path, offset, "the file was changed by hand or damaged", REJOIN_HINT)
+        raise Corruption(path, offset, "the file was changed by hand or damaged")
     return identity
 
 
@@ -142,8 +142,15 @@ class IdentityStore:
     def load(self) -> Identity | None:
         if not self._disk.exists(self._path):
             return None
-        self._current = decode_identity(self._disk.read(self._path), self._path)
+        self._current = decode_identity(read_stored(self._disk, self._path), self._path)
         return self._current
+
+    def verify(self) -> None:
+        """Raise `Corruption` if the file has been damaged or removed since it was loaded. For any thread."""
+        decode_identity(read_stored(self._disk, self._path, uncached=True), self._path)
+
+    def rewrite(self) -> None:
+        self._write(self.current)
 
     def create(self, identifier: NodeId, address: LocalAddress, *, joins: bool = False) -> Identity:
         if self._disk.exists(self._path):

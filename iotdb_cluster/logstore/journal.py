@@ -18,7 +18,7 @@ import structlog
 
 from iotdb_cluster.errors import Fault, StorageFailure
 from iotdb_cluster.logstore.group_log import GroupLog, RecoveredGroup
-from iotdb_cluster.logstore.journal_reader import Recovered, read_journal
+from iotdb_cluster.logstore.journal_reader import Recovered, read_journal, verify_segment
 from iotdb_cluster.logstore.paths import TEMPORARY_SUFFIX
 from iotdb_cluster.logstore.records import (
     CommitIndexRecord,
@@ -146,6 +146,8 @@ class Journal:
         """When to sync the notes of a pause; None if there are none."""
         self._spares: list[str] = []
         """Files of removed segments. New segments overwrite them, which makes their syncs faster."""
+        self._damaged_up_to = 0
+        """The segments up to this one must go, because it is damaged."""
 
     def recover(self) -> dict[GroupId, RecoveredGroup]:
         """Read all groups, including dropped ones, cut off a half-written tail, and open the log for writing."""
@@ -240,6 +242,23 @@ class Journal:
         self._now_ms = now_ms
         self.sync()
         return self._guarded(self._housekeeping)
+
+    def needs(self, sequence: int) -> bool:
+        """True if a start would read this segment."""
+        return sequence >= self._state.needed_from
+
+    def durable_lengths(self) -> dict[int, int]:
+        """For each segment that a start would read, the length of the part that no longer changes."""
+        lengths = self._state.older | {self._current.header.sequence: self._current.durable_to}
+        return {sequence: length for sequence, length in lengths.items() if self.needs(sequence)}
+
+    def verify_segment(self, sequence: int, length: int) -> None:
+        """Raise `Corruption` if a segment of `durable_lengths` is damaged, or was removed since. For any thread."""
+        verify_segment(self._disk, self._directory, sequence, length)
+
+    def replace_segments(self, up_to: int) -> None:
+        """Let `maintain` remove a damaged segment and those before it. It carries their data over from memory."""
+        self._damaged_up_to = max(self._damaged_up_to, up_to)
 
     def close(self) -> None:
         """Sync, mark the log as durable and close it. After a failure only close."""
@@ -386,7 +405,8 @@ class Journal:
         is_quiet = self._quiet_at == writer.end.length
         if not self._is_busy:
             self._free_space()
-        if writer.end.length >= self._segment_limit or (is_quiet and self._is_mostly_old(writer.end.length)):
+        must_end = writer.end.length >= self._segment_limit or writer.header.sequence <= self._damaged_up_to
+        if must_end or (is_quiet and self._is_mostly_old(writer.end.length)):
             if writer.durable_to < writer.end.length:
                 writer.sync()  # A segment must be durable to its end, with its mark, before the next one begins.
             writer.file.cut()
@@ -456,7 +476,7 @@ class Journal:
             self._disk.remove(self._spares.pop())
 
     def _oldest_should_go(self, *, is_quiet: bool) -> bool:
-        """True if no group needs the oldest segment, or if the log has too many bytes or files."""
+        """True if no group needs the oldest segment, or if the log has damage, or too many bytes or files."""
         state = self._state
         if not state.older:
             return False
@@ -465,9 +485,10 @@ class Journal:
         small_segments = len(state.older) - 2 * (total // limit)
         is_too_large = total > 2 * (self.needed_bytes + slack)
         has_too_many_files = small_segments > self._settings.small_segments_max_count
+        should_copy = is_too_large or has_too_many_files or min(state.older) <= self._damaged_up_to
         bytes_to_copy = state.use.of(min(state.older))
         # A copy that fills the disk would stop the node, and again after each start.
-        return bytes_to_copy == 0 or ((is_too_large or has_too_many_files) and self._has_room_for(bytes_to_copy))
+        return bytes_to_copy == 0 or (should_copy and self._has_room_for(bytes_to_copy))
 
     @property
     def _segment_limit(self) -> int:
@@ -496,7 +517,8 @@ class Journal:
         state.needed_from = max(state.needed_from, oldest + 1)
         self._write_batch()
         path, size = self._path(oldest), state.older.pop(oldest)
-        if self._is_busy and size >= self._segment_limit and len(self._spares) < self._settings.spares_max_count:
+        is_reusable = size >= self._segment_limit and oldest > self._damaged_up_to
+        if self._is_busy and is_reusable and len(self._spares) < self._settings.spares_max_count:
             self._spares.append(path + TEMPORARY_SUFFIX)
             self._disk.rename(path, self._spares[-1])
         else:

@@ -4,9 +4,11 @@ from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.logstore.group_log import GroupLog, SegmentUse
+from iotdb_cluster.logstore.newest_segment import noted_newest
 from iotdb_cluster.logstore.records import decode_records
 from iotdb_cluster.logstore.replay import Replay
 from iotdb_cluster.logstore.segment import SegmentScan, read_segment, segment_name, sequence_of
+from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import GroupId
 
@@ -34,10 +36,12 @@ def read_journal(disk: Disk, directory: str) -> Recovered:
     """
     recovered = Recovered()
     sequences = segment_sequences(disk, directory)
+    if (noted := noted_newest(disk, directory)) > max(sequences, default=0):
+        raise Corruption(_path(directory, noted), 0, "the newest segment of the log is missing")
     if not sequences:
         return recovered
     newest = sequences[-1]
-    newest_data = disk.read(_path(directory, newest))
+    newest_data = read_stored(disk, _path(directory, newest))
     newest_scan = read_segment(_path(directory, newest), newest_data, newest)
     recovered.newest, recovered.newest_data = newest_scan, newest_data
     recovered.needed_from = newest_scan.needed_from
@@ -48,7 +52,7 @@ def read_journal(disk: Disk, directory: str) -> Recovered:
         path = _path(directory, sequence)
         if sequence not in recovered.older and sequence != newest:
             raise Corruption(path, 0, f"the segment is missing, but the log needs all from {recovered.needed_from} on")
-        data = newest_data if sequence == newest else disk.read(path)
+        data = newest_data if sequence == newest else read_stored(disk, path)
         scan = newest_scan if sequence == newest else read_segment(path, data, sequence)
         if previous is not None:
             check_end(_path(directory, sequence - 1), previous, scan)
@@ -59,6 +63,14 @@ def read_journal(disk: Disk, directory: str) -> Recovered:
     except MalformedInput as error:
         raise Corruption(_path(directory, newest), newest_scan.end.length, error.message) from error
     return recovered
+
+
+def verify_segment(disk: Disk, directory: str, sequence: int, length: int) -> None:
+    """Raise `Corruption` unless the first `length` bytes of a segment are undamaged batches."""
+    path = _path(directory, sequence)
+    scan = read_segment(path, read_stored(disk, path, 0, length, uncached=True), sequence)
+    if scan.end.length < length:
+        raise Corruption(path, scan.end.length, scan.torn or f"the segment is cut off; it had {length} bytes")
 
 
 def segment_sequences(disk: Disk, directory: str) -> list[int]:

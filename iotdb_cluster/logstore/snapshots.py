@@ -5,7 +5,7 @@ import zlib
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import Corruption
-from iotdb_cluster.logstore.identity import REJOIN_HINT
+from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.identity import EntryId
@@ -30,26 +30,36 @@ class MetaSnapshotFile:
     def __init__(self, disk: Disk, path: str = META_SNAPSHOT_FILE) -> None:
         self._disk = disk
         self._path = path
+        self._must_exist = False
 
     def save(self, last: EntryId, data: bytes) -> None:
         fields = _HEADER.pack(_MAGIC, FORMAT_VERSION, last.term, last.index, len(data), 0)[:-4]
         checksum = zlib.crc32(data, zlib.crc32(fields))
         self._disk.write_durably(self._path, b"".join((fields, checksum.to_bytes(4, "big"), data)))
+        self._must_exist = True
 
     def load(self) -> StoredSnapshot | None:
         if not self._disk.exists(self._path):
             return None
-        content = self._disk.read(self._path)
+        self._must_exist = True
+        return self._decode(read_stored(self._disk, self._path))
+
+    def verify(self) -> None:
+        """Raise `Corruption` if the file has been damaged or removed since it was loaded or saved. For any thread."""
+        if self._must_exist:
+            self._decode(read_stored(self._disk, self._path, uncached=True))
+
+    def _decode(self, content: bytes) -> StoredSnapshot:
         if len(content) < _HEADER.size:
-            raise Corruption(self._path, len(content), "the snapshot's header is cut off", REJOIN_HINT)
+            raise Corruption(self._path, len(content), "the snapshot's header is cut off")
         magic, version, term, index, length, checksum = _HEADER.unpack_from(content)
         if magic != _MAGIC:
-            raise Corruption(self._path, 0, "this is not a snapshot of the meta group", REJOIN_HINT)
+            raise Corruption(self._path, 0, "this is not a snapshot of the meta group")
         data = content[_HEADER.size :]
         if checksum != zlib.crc32(data, zlib.crc32(content[: _HEADER.size - 4])):
-            raise Corruption(self._path, 0, "the snapshot's checksum is wrong", REJOIN_HINT)
+            raise Corruption(self._path, 0, "the snapshot's checksum is wrong")
         if length != len(data):
-            raise Corruption(self._path, len(content), f"the snapshot has {len(data)} bytes of {length}", REJOIN_HINT)
+            raise Corruption(self._path, len(content), f"the snapshot has {len(data)} bytes of {length}")
         if version != FORMAT_VERSION:
             raise release_too_old(f"{self._path} has version {version}")
         return StoredSnapshot(EntryId(term, index), data)

@@ -168,9 +168,16 @@ class MetaGroupMember(RaftMember):
         settings = self.context.settings
         if len(self.raft.log) <= settings.log_keep_entries or self.applied.index <= self.raft.log.snapshot.index:
             return
-        self._file.save(self.applied, self._image())
+        self.save_snapshot()
         upto = self.applied.index - settings.log_keep_entries // 2
         self.step(Compact(max(upto, self.raft.log.snapshot.index)))
+
+    def save_snapshot(self) -> None:
+        self._file.save(self.applied, self._image())
+
+    def verify_snapshot(self) -> None:
+        """Raise `Corruption` if the file of the snapshot is damaged. For any thread."""
+        self._file.verify()
 
     def send_snapshot(self, to: Node, at_least: LogIndex) -> None:
         last, data = self.applied, self._image()

@@ -26,10 +26,12 @@ from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQue
 from iotdb_cluster.controllers.retention.expiry import ExpiryController, is_disk_low
 from iotdb_cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.controllers.retention.loop import run_retention
+from iotdb_cluster.controllers.start_files import StartFiles
 from iotdb_cluster.controllers.startup.bootstrap import Bootstrapper
 from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
 from iotdb_cluster.controllers.startup.group_maker import GroupMaker, bootstrap_in_log, nodes_in_log, sweep_directories
 from iotdb_cluster.controllers.startup.joining import Joiner
+from iotdb_cluster.controllers.startup.log_end import check_log_end
 from iotdb_cluster.controllers.unfit import cause_and_remedy
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import NodeHooks
@@ -37,7 +39,7 @@ from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.errors import Corruption, DirectoryUnfit, OutcomeUnknown, StartRefused, UnfitReplica
 from iotdb_cluster.logstore.group_log import RecoveredGroup
-from iotdb_cluster.logstore.identity import Identity, IdentityStore, LocalAddress
+from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.metagroup.bootstrap import Bootstrap
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
@@ -68,6 +70,7 @@ from iotdb_cluster.services.peers.raft import ClusterPorts
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId
@@ -139,7 +142,10 @@ class ClusterNode:
         shared = self.context, self.cluster, self.groups
         self.copies = CopyController(*shared, self.offered_files, moves or MoveSettings())
         self._maker = self._group_maker(store_settings)
-        self._repairs = RepairController(self.context, self.groups, self._maker, lambda: self._replicas.post_context())
+        self._start_files = StartFiles(*shared, self._identity)
+        self._repairs = RepairController(
+            self.context, self.groups, self._maker, self._start_files, lambda: self._replicas.post_context()
+        )
         self._membership = OwnMembership(
             self.context,
             self.cluster,
@@ -231,6 +237,7 @@ class ClusterNode:
             is_stopping=self.is_stopping,
             reachability=self._control.reachability,
             is_under_repair=self._repairs.is_damaged,
+            start_files=self._start_files.reports(),
             disputed_groups=self._replicas.disputed_groups,
             purges=self._control.purges,
             failing_processes=self.failing_processes(),
@@ -246,15 +253,18 @@ class ClusterNode:
 
         With `joins`, a node without a cluster will join an existing one. The directory stores this choice.
         """
+        try:
+            self._open(joins=joins)
+        except Corruption as damage:
+            raise with_advice(damage, self._settings.data_dir) from damage
+
+    def _open(self, *, joins: bool) -> None:
         local = self._settings
         address = LocalAddress(local.local_ip, local.local_meta_port, local.local_data_port, local.local_client_port)
         identity = self._identity.load()
         if identity is None:
             if self.context.disk.list_directory("raft") or self.context.disk.list_directory("data"):
-                raise StartRefused(
-                    f"{self._settings.data_dir} holds a log or data but no file 'identity': "
-                    "'iotdb-cluster check DIR' shows what is there"
-                )
+                raise Corruption(IDENTITY_FILE, 0, "the file is missing, but the directory holds a log or data")
             identity = self._identity.create(self._new_identifier(IDENTIFIERS), address, joins=joins)
         if identity.cluster_id is not None:
             self._check_address(identity.address, address)
@@ -264,6 +274,7 @@ class ClusterNode:
             identity = self._identity.join()
         self._become(identity.identifier)
         self._recovered = self.context.runtime.journal.recover()
+        check_log_end(self.context.disk, identity, manifests, self._recovered)
         may_have_format_1 = not supports(identity.format, Feature.CONVERTED_DIRECTORIES)
         if may_have_format_1 and has_format_1(manifests, self._recovered):
             # Raise the format first, because the releases of formats 1 and 2 would miss data in a converted directory.
@@ -282,8 +293,6 @@ class ClusterNode:
 
     def _open_meta(self, meta: RecoveredGroup | None) -> None:
         identity = self.identity
-        if identity.cluster_id is not None and meta is None:
-            raise StartRefused("the log of this directory is missing: 'iotdb-cluster check DIR' shows what is there")
         if meta is not None:
             self._hints.update({node.identifier: node for node in nodes_in_log(meta)})
         if identity.cluster_id is not None or identity.joins:
@@ -329,7 +338,7 @@ class ClusterNode:
         await self.copies.run()
 
     async def look_after_files(self) -> None:
-        """Check the data files and repair damaged ones; runs beside `live`, and returns soon after `end`."""
+        """Check the files and repair damaged ones; runs beside `live`, and returns soon after `end`."""
         await self._repairs.run(self._end)
 
     async def compute_windows(self) -> None:

@@ -145,15 +145,15 @@ class NodeProcess:
         self._sql_port = SqlPortSupervisor.open(settings) if gateway is not None else None
         if self._sql_port is not None:
             self._node.introductions.pg_port = settings.pg_port
-        self._life_threads = [
-            threading.Thread(target=self._drive, args=(life,), name=name, daemon=True)
+        self._life_threads = {
+            name: threading.Thread(target=self._drive, args=(life,), name=name, daemon=True)
             for name, life in (
                 ("life", self._node.live),
                 ("moves", self._node.move_slots),
                 ("files", self._node.look_after_files),
                 ("continuous_queries", self._node.compute_windows),
             )
-        ]
+        }
 
     def _bind(self, codec: Codec) -> list[ThriftServer]:
         """Bind the ports before anything is written, so that a start with a port in use changes no file."""
@@ -210,7 +210,7 @@ class NodeProcess:
         self._turns.start()
         for server in self._servers:
             server.start()
-        for thread in self._life_threads:
+        for thread in self._life_threads.values():
             thread.start()
         log.info("node_serves", node=str(self._node.context.me), client_port=self._settings.local_client_port)
         if ready is not None:
@@ -268,11 +268,13 @@ class NodeProcess:
         for server in reversed(self._servers):
             server.close(at_most(CALLS_TIMEOUT_S))
         if in_good_order:
+            # This thread ends with a last check of the files, for which it needs turns.
+            self._life_threads["files"].join(at_most(STOP_TIMEOUT_S))
             drive(self._node.flush_before_stop(), self._clock)
         stopped = self._turns.stop(at_most(STOP_TIMEOUT_S))
         self._background.stop(at_most(STOP_TIMEOUT_S))
         self._transport.close(at_most(STOP_TIMEOUT_S))
-        for thread in self._life_threads:
+        for thread in self._life_threads.values():
             thread.join(STOP_LEAST_S)
         if in_good_order and stopped:
             self._node.close()

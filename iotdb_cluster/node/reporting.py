@@ -44,6 +44,7 @@ from iotdb_cluster.types.report import (
     QueryReport,
     Report,
     Sample,
+    StartFileReport,
 )
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.wording import counted
@@ -71,6 +72,7 @@ def node_report(
     is_stopping: bool,
     reachability: Reachability,
     is_under_repair: Callable[[GroupId], bool],
+    start_files: tuple[StartFileReport, ...],
     disputed_groups: tuple[NodeId, ...],
     purges: PurgeController,
     failing_processes: tuple[ProcessReport, ...],
@@ -112,6 +114,7 @@ def node_report(
         called_by=called_by,
         foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
+        start_files=start_files,
         disputed_groups=disputed_groups,
         leftover_groups=tuple(NodeId(member.group) for member in groups if kept_leftovers_in(member.store, state)),
         disagreeing_groups=tuple(NodeId(member.group) for member in groups if member.slots.disagreement is not None),

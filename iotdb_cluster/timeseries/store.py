@@ -2,11 +2,13 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 from math import inf
 
 import pyarrow as pa
 
-from iotdb_cluster.errors import Busy, Corruption, StorageGroupUnknown
+from iotdb_cluster.errors import Busy, Corruption, FileDamaged, StorageGroupUnknown
+from iotdb_cluster.timeseries.jobs.check import current_manifest, verify_manifest
 from iotdb_cluster.timeseries.jobs.choice import Chooser, next_split, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask, Job, StoreDirectory
@@ -17,7 +19,8 @@ from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
 from iotdb_cluster.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
-from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_VERSION, DataFile, Manifest, load_manifest
+from iotdb_cluster.timeseries.parquet.catalog_health import CatalogHealth
+from iotdb_cluster.timeseries.parquet.manifest import MANIFEST_FILE, MANIFEST_VERSION, DataFile, Manifest
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.reader import (
     WAY_OUT,
@@ -28,7 +31,13 @@ from iotdb_cluster.timeseries.parquet.reader import (
     verify_footer,
 )
 from iotdb_cluster.timeseries.read.database import Database, Indexed
-from iotdb_cluster.timeseries.schema.file import load_schema, runs_in
+from iotdb_cluster.timeseries.schema.file import (
+    Change,
+    frozen_schema,
+    load_schema,
+    read_schema_file,
+    runs_in,
+)
 from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves, own_files
@@ -37,7 +46,7 @@ from iotdb_cluster.types.buckets import Buckets, BucketSplit
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
-from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex
 from iotdb_cluster.types.plans import Plan
 
 Submit = Callable[[Callable[[], None]], None]
@@ -78,20 +87,25 @@ class GroupStore(StoreReads):
         self._moves = StoreMoves(self._place)
 
     @classmethod
-    def open(cls, disk: Disk, directory: str, settings: StoreSettings, submit: Submit) -> "GroupStore":
+    def open(
+        cls, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, at_least: LogIndex = 0
+    ) -> "GroupStore":
         """Open the store in a directory. It is empty if the directory does not exist. An older format is converted.
 
         `submit` runs small tasks in the background, such as the removal of files. Raise `Corruption` with file and
         offset if the manifest, the schema or the footer of a file is damaged. `check_files` reads the rest.
+        The files must cover the entry `at_least`, because the log has dropped it.
         """
         # Each request has a thread of its own, so the thread pools of pyarrow would be idle.
         pa.set_cpu_count(1)
-        manifest = load_manifest(disk, directory) or Manifest()
-        remove_leftovers(disk, directory, manifest)
+        manifest = current_manifest(disk, directory, at_least)
         if manifest.version != MANIFEST_VERSION:
+            remove_leftovers(disk, directory, manifest)
             manifest = migrate(StoreDirectory(disk, directory, settings), manifest)
         store = cls(disk, directory, settings, submit, manifest)
         store._load(manifest)
+        # This comes last, because a rescue may need the files that the manifest of a damaged store does not name.
+        remove_leftovers(disk, directory, manifest)
         return store
 
     @property
@@ -138,6 +152,7 @@ class GroupStore(StoreReads):
             full |= 8 * empty_cells > self.memtable_limit_bytes
         is_worth = worth_bytes is not None and (state.removable_bytes > worth_bytes or state.has_dropped_files)
         is_worth = is_worth or (worth_bytes == 0 and state.deletes > 0)
+        is_worth = is_worth or (worth_bytes is not None and bool(self.catalog.damage))
         return self._job is None and (full or (has_time and (is_worth or self._is_flush_requested)))
 
     def apply(
@@ -188,6 +203,23 @@ class GroupStore(StoreReads):
                     self._access.opened.note_damage(path, damage)
             else:
                 self._access.opened.note_checked(path)
+
+    @property
+    def catalog(self) -> CatalogHealth:
+        return self._place.catalog
+
+    def catalog_checks(self) -> Iterator[Callable[[], object]]:
+        """Functions for any thread that raise `Corruption` if the manifest or the schema file is damaged."""
+        disk, directory = self._place.disk, self._place.directory
+        if self.covered != BEFORE_FIRST:
+            yield partial(verify_manifest, disk, directory)
+        if self._manifest.schema is not None:
+            yield partial(read_schema_file, disk, directory, self._manifest.schema, uncached=True)
+
+    def note_catalog_damage(self, damage: Corruption) -> None:
+        """Let the next flush write the manifest and the schema file anew, unless one has replaced the file since."""
+        if damage.path.removeprefix(f"{self._place.directory}/") in (MANIFEST_FILE, *self._manifest.paths):
+            self.catalog.note_damage(damage)
 
     # -- jobs
 
@@ -247,6 +279,10 @@ class GroupStore(StoreReads):
             DatabaseToFlush(it.path, it.files, it.frozen, it.expired, it.device_expiry, it.changes, it.generation)
             for it in owners.values()
         )
+        schema_changes: Iterable[Change] = state.journal.take()
+        if repaired := self.catalog.damage:
+            base = replace(base, schema=None)
+            schema_changes = frozen_schema(state.schema)
         task = FlushTask(
             base=replace(
                 base,
@@ -260,7 +296,8 @@ class GroupStore(StoreReads):
                 format=self._place.settings.format,
             ),
             databases=databases,
-            schema_changes=state.journal.take(),
+            schema_changes=schema_changes,
+            repaired=repaired,
             version=base.next_version,
         )
         job = FlushJob(self._place, task, lambda: self._finish_flush(task, owners), self._end_job)
@@ -277,6 +314,7 @@ class GroupStore(StoreReads):
             state.frozen_bytes = 0
             self._keep_needed_deletions(task.manifest)
         self._adopt(task.manifest, {entry[0].directory_path: entry for files in task.files.values() for entry in files})
+        self.catalog.note_rewritten(task.repaired)
         self._submit(task.forget_memory)
 
     def begin_compaction(
@@ -388,7 +426,10 @@ class GroupStore(StoreReads):
     # -- snapshots
 
     def snapshot(self, databases: Iterable[str] | None = None, *, with_series: bool = True) -> StoreSnapshot:
-        """The state at `covered`, of all or some databases. Its files stay on disk until `release`."""
+        """The state at `covered`, of all or some databases. Its files stay on disk until `release`.
+
+        Raise `FileDamaged` while the schema file is damaged.
+        """
         with self._state.lock:
             manifest, indexed = self._manifest, self._indexed
             if databases is not None:
@@ -396,7 +437,12 @@ class GroupStore(StoreReads):
             manifest = manifest if with_series else replace(manifest, schema=None)
             self._state.pins.update(manifest.paths)
         if manifest.schema is not None:
-            schema = load_schema(self._place.disk, self._place.directory, manifest.schema)
+            try:
+                schema = load_schema(self._place.disk, self._place.directory, manifest.schema)
+            except Corruption as damage:
+                self.note_catalog_damage(damage)
+                self._unpin(manifest.paths)
+                raise FileDamaged(f"{damage.path} is damaged. The node writes it again; then retry") from damage
             with_runs = tuple(replace(each, runs=runs_in(schema, each.path)) for each in manifest.databases)
             self._unpin([manifest.schema.name])
             manifest = replace(manifest, databases=with_runs, schema=None)

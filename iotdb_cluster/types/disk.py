@@ -58,6 +58,9 @@ class Disk(Protocol):
     def read(self, path: str, offset: int = 0, length: int | None = None) -> bytes:
         """At most `length` bytes from `offset`; fewer at the end of the file."""
 
+    def uncache(self, path: str) -> None:
+        """Let the next read of a file come from the device, whose damage the page cache would hide."""
+
     def view(self, path: str) -> memoryview:
         """The whole file, memory-mapped if possible. Only for data files, because they never change.
 

@@ -145,6 +145,15 @@ class PipeReport:
 
 
 @dataclass(frozen=True, slots=True)
+class StartFileReport:
+    """A damaged file that only a start reads, such as a segment of the log. Its path names no database."""
+
+    path: str
+    rewritten_ms: int | None
+    """How long ago the node wrote it again from memory. None while it has not."""
+
+
+@dataclass(frozen=True, slots=True)
 class ProcessReport:
     """A process beside the node that keeps failing."""
 
@@ -280,6 +289,7 @@ class Report:
     """The nodes that run, but cannot call this one or cannot be called by it."""
     damaged_groups: tuple[NodeId, ...] = ()
     """The data groups with a damaged file on this node. File names are left out: they reveal the names of databases."""
+    start_files: tuple[StartFileReport, ...] = ()
     disputed_groups: tuple[NodeId, ...] = ()
     """The groups that this node has left, but whose replica it keeps: no majority decides between two histories."""
     leftover_groups: tuple[NodeId, ...] = ()

@@ -286,6 +286,9 @@ class SimDisk:
         content = self._file(path).whole
         return content[offset:] if length is None else content[offset : offset + length]
 
+    def uncache(self, path: str) -> None:
+        """No cache hides the damage of this disk."""
+
     def view(self, path: str) -> memoryview:
         """The whole file."""
         return memoryview(self.read(path))

@@ -224,7 +224,7 @@ def test_a_damaged_file_is_refused_with_its_name_and_place(bench: Any, place: in
     with pytest.raises(Corruption) as refused:
         bench.opened()
     assert f"{path}, offset 0: " in str(refused.value)
-    assert "iotdb-cluster check" in str(refused.value)
+    assert "iotdb-cluster status" in str(refused.value)
     assert [path] == [found.path for found in damage_in(bench.disk, DIRECTORY)]
 
 

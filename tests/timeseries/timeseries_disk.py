@@ -48,6 +48,9 @@ class MemoryDisk:
         data = self._file(path)
         return bytes(data[offset:] if length is None else data[offset : offset + length])
 
+    def uncache(self, path: str) -> None:
+        """No cache hides the damage of this disk."""
+
     def view(self, path: str) -> memoryview:
         return memoryview(bytes(self._file(path)))
 

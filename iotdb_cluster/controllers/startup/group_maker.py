@@ -56,6 +56,11 @@ def store_directory(header: NodeId) -> str:
     return f"data/{header}"
 
 
+def last_dropped(snapshot: EntryId) -> LogIndex:
+    """The entry that the files of a data group must cover, if its log begins after `snapshot`."""
+    return 0 if snapshot == BOOTSTRAP_ID else snapshot.index
+
+
 @dataclass(frozen=True, slots=True)
 class GroupMaker:
     context: Context
@@ -118,11 +123,11 @@ class GroupMaker:
             header, log_of(recovered), recovered.hard_state, recovered.mark, store, recovered.commit_index
         )
 
-    def open_store(self, directory: str) -> GroupStore:
+    def open_store(self, directory: str, at_least: LogIndex = 0) -> GroupStore:
         bootstrap = self.bootstrap()
         assert bootstrap is not None, "a node with a data group knows the bootstrap of its cluster"
         settings = replace(self.store_settings, precision=bootstrap.precision)
-        return GroupStore.open(self.context.disk, directory, settings, self.context.submit)
+        return GroupStore.open(self.context.disk, directory, settings, self.context.submit, at_least)
 
     def _bootstrap_slots(self, header: NodeId) -> Sequence[Slot]:
         """The slots that the group of this header owned when the cluster was bootstrapped."""
@@ -140,7 +145,7 @@ class GroupMaker:
         store: GroupStore | None = None,
         committed: LogIndex = 0,
     ) -> DataGroupMember:
-        store = store or self.open_store(store_directory(header.identifier))
+        store = store or self.open_store(store_directory(header.identifier), last_dropped(log.snapshot))
         if store.covered.index > log.snapshot.index and not log.contains(store.covered):
             # The node crashed after it installed the snapshot, and before it saved the new log.
             membership, _ = Membership.decode(store.context)
@@ -150,12 +155,6 @@ class GroupMaker:
                 hard_state = HardState(store.covered.term)
                 journal.save_hard_state(group, hard_state)
             journal.save_snapshot_point(group, store.covered, membership, drop_log)
-        if store.covered.index < log.snapshot.index and log.snapshot != BOOTSTRAP_ID:
-            raise Corruption(
-                store_directory(header.identifier),
-                0,
-                f"its files end at entry {store.covered.index}, but its log begins after entry {log.snapshot.index}",
-            )
         self._drop_covered_installs(GroupId(header.identifier), log, store.covered)
         bootstrap_slots = self._bootstrap_slots(header.identifier)
         if log.last_index > store.covered.index:

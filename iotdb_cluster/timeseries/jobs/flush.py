@@ -8,12 +8,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import Corruption, RequestError
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
+from iotdb_cluster.timeseries.parquet.catalog_health import CatalogHealth
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.timeseries.parquet.file_layout import joined_by_kind, layout_of_blocks, select_for_file, split_layout
 from iotdb_cluster.timeseries.parquet.format import Signature
@@ -26,9 +27,9 @@ from iotdb_cluster.timeseries.schema.file import (
     Change,
     SchemaMark,
     append_changes,
+    encode_changes,
+    frozen_schema,
     load_schema,
-    runs_in,
-    whole_schema,
     write_schema,
 )
 from iotdb_cluster.timeseries.settings import StoreSettings
@@ -47,6 +48,7 @@ class StoreDirectory:
     health: FileHealth = field(default_factory=FileHealth)
     splits: Mapping[str, BucketSplit] = field(default_factory=dict)
     """For the databases of which some buckets are about to move."""
+    catalog: CatalogHealth = field(default_factory=CatalogHealth)
 
     def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
         """A new file of a database. It will be written without the points that `base` has deleted."""
@@ -124,8 +126,10 @@ class FlushTask:
 
     base: Manifest
     databases: tuple[DatabaseToFlush, ...]
-    schema_changes: Sequence[Change]
+    schema_changes: Iterable[Change]
     version: int
+    repaired: tuple[Corruption, ...] = ()
+    """The damage of the catalog that this flush ends. `base` then has no schema, and the changes create all of it."""
     files: dict[str, tuple[Indexed, ...]] = field(default_factory=dict)
     manifest: Manifest | None = None
 
@@ -169,7 +173,8 @@ class FlushJob(Job):
                     database.generation,
                 )
             )
-        schema, self._next_file = save_changes(self._place, task.base.schema, task.schema_changes, self._next_file)
+        changes = list(task.schema_changes)
+        schema, self._next_file = save_changes(self._place, task.base.schema, changes, self._next_file)
         manifest = replace(
             task.base,
             databases=tuple(contents),
@@ -231,12 +236,17 @@ def save_changes(
         return mark, next_file
     if mark is None:
         return write_schema(place.disk, place.directory, next_file, changes), next_file + 1
-    mark = append_changes(place.disk, place.directory, mark, changes)
-    if not mark.wants_rewrite:
-        return mark, next_file
-    tree = load_schema(place.disk, place.directory, mark)
-    series = {path: runs_in(tree, path) for path in tree.databases}
-    return write_schema(place.disk, place.directory, next_file, whole_schema(series)), next_file + 1
+    try:
+        appended = append_changes(place.disk, place.directory, mark, changes)
+        if not appended.wants_rewrite:
+            return appended, next_file
+        tree = load_schema(place.disk, place.directory, appended)
+    except Corruption as damage:
+        # The node must not stop, because only its memory has the schema now. The next flush writes all of it. Until
+        # then, the mark includes the changes, so that no start accepts a file without them.
+        place.catalog.note_damage(damage)
+        return mark.after(encode_changes(changes)), next_file
+    return write_schema(place.disk, place.directory, next_file, frozen_schema(tree)), next_file + 1
 
 
 def file_name(number: int) -> str:

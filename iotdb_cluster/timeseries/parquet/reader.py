@@ -20,7 +20,7 @@ from iotdb_cluster.columns.frames import Column, Mask, Points
 from iotdb_cluster.columns.runs import Positions, RunStatistics
 from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import NATIVE, NUMBERS, Times
-from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, StorageFailure, UnknownVersion
+from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, UnknownVersion
 from iotdb_cluster.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
 from iotdb_cluster.timeseries.parquet.format import (
     FIXED_COLUMNS,
@@ -37,14 +37,12 @@ from iotdb_cluster.timeseries.parquet.hours import Hours, read_hour_statistics, 
 from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
 from iotdb_cluster.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.timeseries.parquet.statistics import read_table, statistics_in
+from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
 from iotdb_cluster.types.schema import DataType
 
-WAY_OUT = (
-    "the node pulls it from another member; without one, 'iotdb-cluster check DIR --set-aside' lets it start without "
-    "this file"
-)
+WAY_OUT = "the node fetches it from a replica; without one, 'iotdb-cluster status' says what to do"
 _END_BYTES = 8
 """A Parquet file ends with the length of its footer and 4 bytes that never change."""
 
@@ -85,11 +83,9 @@ def verified_blocks(disk: Disk, path: str, file: DataFile, first: int = 0) -> It
 def _bytes(disk: Disk, path: str, start: int, length: int) -> bytes:
     """Read a part of a file. A bad sector counts as damage to the file."""
     try:
-        return disk.read(path, start, length)
-    except StorageFailure as failure:
-        if failure.is_bad_sector:
-            raise Corruption(path, start, f"it cannot be read: {failure}", WAY_OUT) from failure
-        raise
+        return read_stored(disk, path, start, length)
+    except Corruption as damage:
+        raise Corruption(path, damage.offset, damage.what, WAY_OUT) from damage
 
 
 def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:

@@ -16,12 +16,13 @@ import json
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from operator import index, itemgetter
+from operator import attrgetter, index, itemgetter
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
-from iotdb_cluster.timeseries.schema.tree import SchemaTree, SeriesRun
+from iotdb_cluster.timeseries.schema.tree import SchemaTree, SeriesRun, Template
 from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.paths import check_database, check_device, check_series, is_prefix
 from iotdb_cluster.types.patterns import Pattern
@@ -30,6 +31,9 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 SCHEMA_PREFIX = "schema-"
 _REWRITE_BYTES = 4 * 1024 * 1024
 """A file is rewritten when it exceeds twice its original size by more than this."""
+
+_SERIES_OF = attrgetter("path", "created", "template")
+"""The series of a device, as values that never change."""
 
 Change = Sequence[Any]
 """A line of the file."""
@@ -47,6 +51,10 @@ class SchemaMark:
     @property
     def wants_rewrite(self) -> bool:
         return self.size > 2 * self.compact_bytes + _REWRITE_BYTES
+
+    def after(self, data: bytes) -> "SchemaMark":
+        """The mark of the file with more lines."""
+        return SchemaMark(self.name, self.size + len(data), zlib.crc32(data, self.crc32), self.compact_bytes)
 
 
 # -- changes -----------------------------------------------------------------------------------------------------------
@@ -172,39 +180,52 @@ def _properties(pairs: Any) -> Properties:
 
 
 def append_changes(disk: Disk, directory: str, mark: SchemaMark, changes: Iterable[Change]) -> SchemaMark:
-    """Append changes durably. They count once a manifest contains the new mark."""
-    data = _encoded(changes)
+    """Append changes durably. They count once a manifest contains the new mark.
+
+    Raise `Corruption` if the file is missing or cut off.
+    """
+    data = encode_changes(changes)
     if not data:
         return mark
-    file = disk.append(f"{directory}/{mark.name}", truncate_to=mark.size)
+    path = f"{directory}/{mark.name}"
+    if mark.size and not read_stored(disk, path, mark.size - 1, 1):
+        raise Corruption(path, disk.size(path), f"the file is cut off; it had {mark.size} bytes")
+    file = disk.append(path, truncate_to=mark.size)
     try:
         file.write(data)
         file.sync()
     finally:
         file.close()
-    return SchemaMark(mark.name, mark.size + len(data), zlib.crc32(data, mark.crc32), mark.compact_bytes)
+    return mark.after(data)
 
 
 def write_schema(disk: Disk, directory: str, number: int, changes: Iterable[Change]) -> SchemaMark:
     """Write a whole schema to a new file."""
     name = f"{SCHEMA_PREFIX}{number}"
-    data = _encoded(changes)
+    data = encode_changes(changes)
     disk.write_durably(f"{directory}/{name}", data)
     return SchemaMark(name, len(data), zlib.crc32(data), len(data))
 
 
 def load_schema(disk: Disk, directory: str, mark: SchemaMark | None) -> SchemaTree:
     """Load the schema that a manifest names. Raise `Corruption` if it is damaged."""
-    tree = SchemaTree()
     if mark is None:
-        return tree
+        return SchemaTree()
+    return decode_schema(read_schema_file(disk, directory, mark), f"{directory}/{mark.name}")
+
+
+def read_schema_file(disk: Disk, directory: str, mark: SchemaMark, *, uncached: bool = False) -> bytes:
+    """The valid part of the file. Raise `Corruption` if it differs from its mark."""
     path = f"{directory}/{mark.name}"
-    try:
-        data = disk.read(path, 0, mark.size)
-    except FileNotFoundError as error:
-        raise Corruption(path, 0, "the file is missing") from error
+    data = read_stored(disk, path, 0, mark.size, uncached=uncached)
     if (len(data), zlib.crc32(data)) != (mark.size, mark.crc32):
         raise Corruption(path, 0, f"the checksum or length of the first {mark.size} bytes is wrong")
+    return data
+
+
+def decode_schema(data: bytes, path: str) -> SchemaTree:
+    """Apply all lines of a file. Raise `Corruption` for an invalid one."""
+    tree = SchemaTree()
     offset = 0
     for line in data.splitlines(keepends=True):
         try:
@@ -222,7 +243,7 @@ def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
         yield from (series_change(path, *run) for run in series[path])
 
 
-def _encoded(changes: Iterable[Change]) -> bytes:
+def encode_changes(changes: Iterable[Change]) -> bytes:
     return "".join([json.dumps(change, separators=(",", ":")) + "\n" for change in changes]).encode("ascii")
 
 
@@ -248,9 +269,23 @@ def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
 
 def runs_in(tree: SchemaTree, database: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
     """The series of a database, or of some buckets. Another thread may change the other ones meanwhile."""
+    devices = list(tree.databases.get(database, {}).values())
+    return _runs_of_devices(_SERIES_OF(device) for device in devices if is_in(device.path, buckets))
+
+
+def frozen_schema(tree: SchemaTree) -> Iterator[Change]:
+    """The changes that create a tree as it is now. The call is quick, and any thread may read the result later."""
+    devices = {path: list(map(_SERIES_OF, own.values())) for path, own in tree.databases.items()}
+
+    def changes() -> Iterator[Change]:
+        yield from whole_schema({path: _runs_of_devices(own) for path, own in devices.items()})
+
+    return changes()
+
+
+def _runs_of_devices(devices: Iterable[tuple[str, Sequence[int], Template]]) -> tuple[SeriesRun, ...]:
     return runs_of(
-        (created, device.path, measurement)
-        for device in list(tree.databases.get(database, {}).values())
-        if is_in(device.path, buckets)
-        for created, measurement in zip(device.created, device.template.measurements.values(), strict=False)
+        (created, path, measurement)
+        for path, positions, template in devices
+        for created, measurement in zip(positions, template.measurements.values(), strict=False)
     )

@@ -195,12 +195,12 @@ def test_a_damaged_file_refuses_the_start_and_is_named_with_the_offset(stopped, 
         found = re.search(r"offset (\d+)", message)
         assert found
         assert int(found[1]) <= offset
-        assert "iotdb-cluster check" in message
+        assert ("--set-aside" if path.suffix == ".parquet" else f"--from-dir {stopped.directory}") in message
     finally:
         path.write_bytes(whole)
 
 
-@pytest.mark.parametrize("pattern", ["raft/*.log", "data/*/root.kept/*", "identity"])
+@pytest.mark.parametrize("pattern", ["raft/*.log", "data/*/root.kept/*", "data/*/manifest", "identity"])
 def test_a_missing_file_refuses_the_start(stopped, pattern):
     path = named(stopped, pattern)
     whole = path.read_bytes()

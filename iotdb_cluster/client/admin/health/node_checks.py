@@ -236,19 +236,6 @@ def _room(report: Report) -> str:
     )
 
 
-def file_damaged(survey: Survey) -> Iterator[Finding]:
-    for node, report in survey.reports.items():
-        for header in report.damaged_groups:
-            if header in survey.groups and set(survey.groups[header].voters) - {node}:
-                remedy = "It fetches the data from another replica. Check its disk"
-            else:
-                remedy = (
-                    "There is no other replica, so queries that need the file fail. Restore a backup, or stop the node "
-                    "and give up the file's rows with 'iotdb-cluster check DATA_DIR --set-aside'"
-                )
-            yield about_node(report.node, f"has a damaged file in {group_name(header)}; its log names it. {remedy}.")
-
-
 _RENEW = "Renew it with 'iotdb-cluster cert'; the node needs no restart."
 
 

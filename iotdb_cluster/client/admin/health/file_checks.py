@@ -1,0 +1,38 @@
+"""Files that are damaged, or were."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.damage import set_aside_advice
+from iotdb_cluster.types.report import group_name
+
+
+def damaged(survey: Survey) -> Iterator[Finding]:
+    for node, report in survey.reports.items():
+        for header in report.damaged_groups:
+            if header in survey.groups and set(survey.groups[header].voters) - {node}:
+                remedy = "It fetches the data from another replica. Check its disk"
+            else:
+                remedy = (
+                    "There is no other replica, so queries that need the file fail. Stop the node, and "
+                    + set_aside_advice("DATA_DIR")
+                )
+            yield about_node(report.node, f"has a damaged file in {group_name(header)}; its log names it. {remedy}.")
+        if waiting := [file.path for file in report.start_files if file.rewritten_ms is None]:
+            yield about_node(
+                report.node,
+                f"has damage in {', '.join(waiting)}. It writes the content again from memory as soon as its disk has "
+                "room. Do not stop the node until then, because a start needs that content.",
+            )
+
+
+def rewritten(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if ages_ms := {file.path: file.rewritten_ms for file in report.start_files if file.rewritten_ms is not None}:
+            yield about_node(
+                report.node,
+                f"found damage in {', '.join(ages_ms)}, and wrote the content again from memory "
+                f"{duration_text(min(ages_ms.values()) / 1000)} ago. Nothing is lost. "
+                "Make a backup, and check its disk.",
+            )

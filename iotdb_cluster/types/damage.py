@@ -1,0 +1,48 @@
+"""Reads stored files so that every kind of damage is a `Corruption`, and words the advice for it.
+
+No advice may cost an only copy. So it never deletes a file, and the way out for a single node begins with a backup.
+"""
+
+import shlex
+
+from iotdb_cluster.errors import Corruption, StorageFailure
+from iotdb_cluster.types.disk import Disk
+
+DATA_FILE_SUFFIX = ".parquet"
+
+
+def read_stored(disk: Disk, path: str, offset: int = 0, length: int | None = None, *, uncached: bool = False) -> bytes:
+    """Read a file that must exist. Raise `Corruption` if it is missing or has a bad sector."""
+    try:
+        if uncached:
+            disk.uncache(path)
+        return disk.read(path, offset, length)
+    except FileNotFoundError as error:
+        raise Corruption(path, 0, "the file is missing") from error
+    except StorageFailure as failure:
+        if failure.is_bad_sector:
+            raise Corruption(path, offset, f"it cannot be read: {failure}") from failure
+        raise
+
+
+def rescue_advice(data_dir: str) -> str:
+    """For a stopped node that cannot start. Its damaged files may not tell whether it has replicas."""
+    return (
+        "delete nothing. If two other nodes run with replicas of its data, run 'iotdb-cluster rejoin'. Otherwise run "
+        f"'iotdb-cluster backup rescued --from-dir {shlex.quote(data_dir)}', which saves what the other files hold, "
+        "and prints the next steps"
+    )
+
+
+def set_aside_advice(data_dir: str) -> str:
+    """For a stopped node whose damaged data file has no replica."""
+    return (
+        f"run 'iotdb-cluster check {shlex.quote(data_dir)} --set-aside'. It keeps the file in another directory, and "
+        "says which points the node then lacks"
+    )
+
+
+def with_advice(damage: Corruption, data_dir: str) -> Corruption:
+    """The damage that has prevented a start, with the command that helps."""
+    advice = set_aside_advice if damage.path.endswith(DATA_FILE_SUFFIX) else rescue_advice
+    return Corruption(damage.path, damage.offset, damage.what, advice(data_dir))
