@@ -589,6 +589,8 @@ struct PipeAnswer {
   2: optional binary body
   /** with an error: the pipe cannot go on until a person has decided something */
   3: optional bool isFinal
+  /** from format 7 on, with the view of an outgoing pipe: its notes and losses */
+  4: optional binary notes
 }
 
 /** Served on the client port. */

@@ -29,7 +29,25 @@ class LossCause(IntEnum):
     DELETE_NOT_CARRIED = 6
     """The centre may have points at the times of a DELETE that the edge never had."""
     VALUES_KEPT = 7
-    """The centre has other values than an adopted edge, and they may be newer."""
+    """The centre has other values than the edge of a new or adopted pipe, and they may be newer."""
+    LABELS_KEPT = 20
+    """As `VALUES_KEPT`, for tags, attributes and aliases. Like the next ones, it needs `Feature.PIPE_NOTES`."""
+    TOO_OLD_FOR_CENTRE = 21
+    """The centre's time to live has refused newly written points."""
+    CENTRE_RESTORED = 22
+    """The centre has gone back in time, and the edge cannot send expired points again."""
+    DELETE_AFTER_EXPIRY = 23
+    """The edge's expiry had once reached the times of a DELETE. So a missing point may have expired instead."""
+    DELETE_SWITCHED_OFF = 24
+    """A DELETE was pending when a sender started that carries none."""
+    DELETE_LEFT_OUT = 25
+    """A DELETE has matched a series that the centre cannot take."""
+    SOURCE_DROPPED = 26
+    """DROP DATABASE has ended the pipe."""
+
+    @property
+    def is_of_format_6(self) -> bool:
+        return self <= LossCause.VALUES_KEPT
 
 
 class Loss(NamedTuple):

@@ -94,6 +94,8 @@ class Feature(Enum):
     DELETION_EXCEPTIONS = FORMAT_7, "deletions that spare the devices with a longer time to live"
     GUARDED_TIME = FORMAT_7, "records of the time that expiry trusts"
 
+    PIPE_NOTES = FORMAT_7, "the protected and the left-out series of a pipe, and more causes of its losses"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description
