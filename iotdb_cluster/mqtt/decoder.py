@@ -14,7 +14,7 @@ from iotdb_cluster.mqtt.message import Message
 from iotdb_cluster.mqtt.overwrites import OverwriteCheck
 from iotdb_cluster.mqtt.records import Devices, Record, RecordReader
 from iotdb_cluster.mqtt.remarks import About, Remarks
-from iotdb_cluster.mqtt.times import ArrivalTimes, StatedTimes, TimeCheck
+from iotdb_cluster.mqtt.times import ArrivalTimes, OwnClockCheck, StatedTimes, TimeCheck
 from iotdb_cluster.mqtt.values import Point, RowCollector, Spellings
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision
@@ -46,7 +46,10 @@ class Decoder:
     def __init__(self, mapping: Mapping, precision: Precision) -> None:
         self._mapping = mapping
         self._precision = precision
-        self._arrivals = ArrivalTimes()
+        # The lines of a batch are read after its records, which would look like a step of the clock to one object.
+        self._record_arrivals = ArrivalTimes(precision)
+        self._line_arrivals = ArrivalTimes(precision)
+        self._own_clock = OwnClockCheck()
         self._time_check = TimeCheck(precision, takes_any_time=mapping.takes_any_time)
         self._overwrites = OverwriteCheck()
         self._devices = Devices(mapping)
@@ -61,7 +64,9 @@ class Decoder:
         for group in _parsed_together(reader.lines):
             self._add_lines(messages, group, decoded)
         self._overwrites.check([*decoded.records, *decoded.lines], decoded.remarks)
-        self._arrivals.forget_past()
+        self._own_clock.check(messages, decoded.remarks)
+        self._record_arrivals.forget_past()
+        self._line_arrivals.forget_past()
         return decoded
 
     def _arrivals_of(self, messages: Sequence[Message], positions: Sequence[int]) -> Times:
@@ -90,7 +95,7 @@ class Decoder:
                 if messages[position].is_retained:
                     decoded.remarks.note_retained(position)
                     continue
-                time = self._arrivals.next_time([(device, name) for name in (*values, *marks)], time)
+                time = self._record_arrivals.next_time([(device, name) for name in (*values, *marks)], time)
             if marks:
                 decoded.marks += [Point(position, device, node_of(name), time, text) for name, text in marks.items()]
             if packed is not None:
@@ -121,7 +126,8 @@ class Decoder:
                 else:
                     head, shape = head_of(rows.devices[row]), rows.shapes[rows.shape_of[row]]
                     series = [(head, each.name) for each in shape if each]
-                    times[row], is_kept[row] = self._arrivals.next_time(series, int(arrivals[row])), True
+                    times[row] = self._line_arrivals.next_time(series, int(arrivals[row]))
+                    is_kept[row] = True
             if len(kept := np.flatnonzero(is_kept)):
                 rows = replace(rows, times=times).take(kept)
                 decoded.lines.append(Batch(rows, [positions[row] for row in kept.tolist()], {}, len(rows)))

@@ -19,6 +19,7 @@ class About(Enum):
     WRONG_TIME = auto()
     TIME_AHEAD = auto()
     SAME_TIME = auto()
+    OWN_CLOCK = auto()
 
 
 class Notice(NamedTuple):

@@ -9,14 +9,17 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.clock import FIRST_SET_TIME_S
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.import_export.importer.cells.dates import ORDERS
 from iotdb_cluster.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern, unit_of
 from iotdb_cluster.import_export.importer.layout import shown
-from iotdb_cluster.mqtt.remarks import About
+from iotdb_cluster.mqtt.message import Message
+from iotdb_cluster.mqtt.remarks import About, Remarks
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
+from iotdb_cluster.types.wording import duration_in_words
 
 _LEAST_EPOCH = 10**8
 """A smaller number is before 1974 in any unit. It is rather the time since the sensor started."""
@@ -29,6 +32,8 @@ _FIRST_LIKELY_S = int(datetime(2001, 1, 1, tzinfo=UTC).timestamp())
 _AHEAD_S = 60
 _FAR_AHEAD_S = 30 * 86_400
 """Forecasts and prices are for the next days, and a wrong zone is less than a day."""
+_BRIDGED_STEP_S = 10
+"""Arrival times keep their order if the clock is set back by at most so much. After a larger step they follow it."""
 _GETS_ARRIVAL = "so the values get the time of their arrival"
 _OTHER_ZONE = timezone(timedelta(hours=1))
 _ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
@@ -124,8 +129,10 @@ class TimeCheck:
         if self._takes_any_time:
             return
         per_second = self._precision.per_second
-        is_wrong = (times < _FIRST_LIKELY_S * per_second) | (times > arrivals + _FAR_AHEAD_S * per_second)
-        is_ahead = times > arrivals + _AHEAD_S * per_second
+        # While this machine's clock is not set, every right time would seem far ahead.
+        is_ahead = (times > arrivals + _AHEAD_S * per_second) & (arrivals >= FIRST_SET_TIME_S * per_second)
+        is_far_ahead = is_ahead & (times > arrivals + _FAR_AHEAD_S * per_second)
+        is_wrong = (times < _FIRST_LIKELY_S * per_second) | is_far_ahead
         for row in np.flatnonzero(is_stated & (is_wrong | is_ahead)).tolist():
             time = time_text(int(times[row]), UTC, self._precision)
             if is_wrong[row]:
@@ -136,16 +143,44 @@ class TimeCheck:
                 yield row, About.TIME_AHEAD, f"the time {time} is in the future; {advice}"
 
 
+class OwnClockCheck:
+    """Says when the clock of this machine is not set, or was set back."""
+
+    def __init__(self) -> None:
+        self._last_ns = 0
+
+    def check(self, messages: Sequence[Message], remarks: Remarks) -> None:
+        if not messages:
+            return
+        arrivals_ns = np.array([message.arrived_ns for message in messages], np.int64)
+        steps_ns = np.diff(arrivals_ns, prepend=self._last_ns)
+        self._last_ns = messages[-1].arrived_ns
+        if arrivals_ns.min() < FIRST_SET_TIME_S * 10**9:
+            text = "the clock of this machine is not set, so values without a timestamp get a wrong time; run NTP"
+            remarks.note(int(arrivals_ns.argmin()), About.OWN_CLOCK, "not set", text)
+        elif steps_ns.min() < -_BRIDGED_STEP_S * 10**9:
+            step = duration_in_words(int(-steps_ns.min()) // 10**9 * 1_000)
+            text = (
+                f"the clock of this machine was set back by {step}, and arrival times follow it; "
+                "earlier values without a timestamp may now lie in the future"
+            )
+            remarks.note(int(steps_ns.argmin()), About.OWN_CLOCK, step, text)
+
+
 class ArrivalTimes:
     """Makes the arrival times of each series rise strictly, so that no point overwrites the one before it."""
 
-    def __init__(self) -> None:
+    def __init__(self, precision: Precision) -> None:
+        self._bridged_step = _BRIDGED_STEP_S * precision.per_second
         self._now = LEAST_TIME
-        """The latest arrival. It stands still while the clock of the machine is set back."""
+        """The latest arrival. It stands still while the clock of the machine is set back a little."""
         self._last: dict[Hashable, int] = {}
 
     def next_time(self, series: Iterable[Hashable], arrival: int) -> int:
-        """The time of a row with values of these series."""
+        """The time of a row with values of these series. Rows must come in the order of their arrival."""
+        if arrival < self._now - self._bridged_step:
+            self._now = arrival
+            self._last.clear()
         self._now = time = max(self._now, arrival)
         series = list(series)
         for each in series:

@@ -109,11 +109,35 @@ def test_the_key_and_the_format_of_the_time_can_be_chosen():
 
 
 @pytest.mark.parametrize("payload", ["1", '{"v": 1}', "m v=1"])
-def test_arrival_times_rise_strictly_even_if_the_clock_goes_back(payload):
+def test_arrival_times_rise_strictly_even_if_the_clock_goes_back_by_seconds(payload):
     decoder, now_ms = Decoder(Mapping("root.p"), Precision.MS), NOW_NS // 10**6
     assert [now_ms, now_ms + 1] == times_of(decoder, message(payload), message(payload))
-    assert [now_ms + 2] == times_of(decoder, message(payload, at_ns=NOW_NS - 10**12))
+    assert [now_ms + 2] == times_of(decoder, message(payload, at_ns=NOW_NS - 5 * 10**9))
     assert [now_ms + 9] == times_of(decoder, message(payload, at_ns=NOW_NS + 9 * 10**6))
+
+
+@pytest.mark.parametrize("payload", ["1", '{"v": 1}', "m v=1"])
+@pytest.mark.parametrize("batch_size", [1, 4])
+def test_arrival_times_follow_a_corrected_clock(payload, batch_size):
+    decoder = Decoder(Mapping("root.p"), Precision.MS)
+    sent = [message(payload, at_ns=NOW_NS + seconds * 10**9) for seconds in (1, 3_601, 2, 62)]
+    times = [time for at in range(0, 4, batch_size) for time in times_of(decoder, *sent[at : at + batch_size])]
+    assert [each.arrived_ns // 10**6 for each in sent] == times
+    (notice,) = notices(*sent)
+    assert "was set back by 59 minutes 59 seconds" in notice
+
+
+def test_a_long_batch_of_mixed_formats_is_no_step_of_the_clock():
+    sent = [message("m v=1"), message("1", at_ns=NOW_NS + 60 * 10**9)]
+    times = times_of(Decoder(Mapping("root.p"), Precision.MS), *sent)
+    assert ([each.arrived_ns // 10**6 for each in sent], []) == (sorted(times), notices(*sent))
+
+
+def test_a_machine_that_boots_in_1970_keeps_the_times_of_its_devices():
+    sent = message('{"ts": 1700000000, "v": 1}', at_ns=40 * 10**9)
+    assert [f"root.p.hall.a.v {THEN} DOUBLE 1.0"] == printed(sent)
+    (notice,) = notices(sent)
+    assert "the clock of this machine is not set" in notice
 
 
 def test_a_busy_series_does_not_delay_the_others_of_its_device():
