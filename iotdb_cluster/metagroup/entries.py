@@ -13,6 +13,7 @@ from iotdb_cluster.metagroup.jobs import JobStep, read_job_step
 from iotdb_cluster.metagroup.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.metagroup.placement import PlacementStep, read_placement_step
 from iotdb_cluster.metagroup.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.metagroup.time_base import TimeBase
 from iotdb_cluster.metagroup.unknown_databases import UnknownFound
 from iotdb_cluster.metagroup.zones import NodeAddition, NodeZone
 from iotdb_cluster.payloads.generations import named_generations
@@ -110,6 +111,7 @@ MetaChange = (
     | UnknownFound
     | JobStep
     | PipeStep
+    | TimeBase
     | DatabasePlan
 )
 
@@ -166,5 +168,7 @@ def decode_change(kind: int, body: bytes) -> MetaChange | None:
             return read_all(read_job_step, "JOB", body)
         case EntryKind.PIPE:
             return read_all(read_pipe_step, "PIPE", body)
+        case EntryKind.TIME_BASE:
+            return read_all(TimeBase.read, "TIME_BASE", body)
         case _:
             raise MalformedInput(f"the meta group has no entry of kind {kind}")

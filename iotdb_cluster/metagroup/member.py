@@ -15,6 +15,7 @@ from iotdb_cluster.metagroup.entries import DatabasePlan, decode_change, format_
 from iotdb_cluster.metagroup.majorities import checked_change
 from iotdb_cluster.metagroup.snapshot import MetaImage, decode_image, encode_image
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.metagroup.time_base import KnownBase
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft import effects as fx
 from iotdb_cluster.raft.core import Raft
@@ -65,7 +66,8 @@ class MetaGroupMember(RaftMember):
         self, context: Context, raft: Raft, state: MetaState, file: MetaSnapshotFile, listener: MetaListener
     ) -> None:
         super().__init__(context, META_GROUP, None, raft)
-        self.state = state
+        self.time_base: KnownBase | None = None
+        self._set_state(state)
         self._file = file
         self._listener = listener
         self._old_index = raft.log.last_index
@@ -121,9 +123,16 @@ class MetaGroupMember(RaftMember):
 
     def apply_entry(self, entry: Entry) -> Outcome:
         before = self.state
-        self.state, outcome = before.apply(entry)
+        after, outcome = before.apply(entry)
+        self._set_state(after)
         self._listener.meta_changed(before, self.state, is_news=entry.index > self._old_index)
         return outcome
+
+    def _set_state(self, state: MetaState) -> None:
+        known = None if self.time_base is None else self.time_base.base
+        if state.time_base is not None and state.time_base is not known:
+            self.time_base = KnownBase(state.time_base, self.context.clock.now_ms())
+        self.state: MetaState = state
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:
         for entry in entries:
@@ -200,7 +209,8 @@ class MetaGroupMember(RaftMember):
             self.check_snapshot(image.last)
             self._listener.require_format(image.state.format)
             self._file.save(image.last, data)
-            before, self.state = self.state, image.state
+            before = self.state
+            self._set_state(image.state)
             self.snapshot_installed(image.last)
             self._listener.meta_changed(before, self.state, is_news=False)
             self.step(SnapshotInstalled(image.last, image.membership))
@@ -234,6 +244,7 @@ _OWN_KINDS = frozenset(
         EntryKind.UNKNOWN_DATABASES,
         EntryKind.JOB,
         EntryKind.PIPE,
+        EntryKind.TIME_BASE,
     }
 )
 

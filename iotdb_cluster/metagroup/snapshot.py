@@ -18,6 +18,7 @@ from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import encode_placement, read_placement
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.metagroup.time_base import TimeBase
 from iotdb_cluster.metagroup.ttls import Ttls
 from iotdb_cluster.metagroup.unknown_databases import UnknownDatabases
 from iotdb_cluster.metagroup.zones import Zones
@@ -52,6 +53,7 @@ MOVED_BUCKETS_SECTION = "moved buckets"
 JOBS_SECTION = "jobs"
 ZONES_SECTION = "zones"
 PIPES_SECTION = "pipes"
+TIME_BASE_SECTION = "time base"
 
 _POSITION = struct.Struct(">qq")
 
@@ -97,6 +99,7 @@ def encode_state(state: MetaState) -> bytes:
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
+        TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
         ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
         MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
@@ -163,6 +166,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, backups=read_all(Backups.read, name, data))
     if name == GENERATIONS_SECTION:
         return replace(state, generations=read_all(Generations.read, name, data))
+    if name == TIME_BASE_SECTION:
+        return replace(state, time_base=read_all(TimeBase.read, name, data))
     if name == JOBS_SECTION:
         return replace(state, jobs=read_all(Jobs.read, name, data))
     if name == PIPES_SECTION:

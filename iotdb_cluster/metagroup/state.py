@@ -68,6 +68,7 @@ from iotdb_cluster.metagroup.pipe_steps import (
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
 from iotdb_cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.metagroup.time_base import TimeBase
 from iotdb_cluster.metagroup.ttls import Ttls
 from iotdb_cluster.metagroup.unknown_databases import UnknownDatabases, UnknownFound, unknown_database_text
 from iotdb_cluster.metagroup.zones import NodeAddition, NodeZone, Zones
@@ -120,6 +121,7 @@ class MetaState:
     jobs: Jobs = field(default_factory=Jobs)
     pipes: Pipes = field(default_factory=Pipes)
     zones: Zones = field(default_factory=Zones)
+    time_base: TimeBase | None = None
     format: int = FORMAT_2
     """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
     applied: LogIndex = 0
@@ -355,6 +357,10 @@ class MetaState:
                 self.require(Feature.UNKNOWN_DATABASES)
                 report = UnknownFound(number, tuple(filter(self.is_unknown, databases)))
                 return replace(self, unknown_databases=self.unknown_databases.after_report(report))
+            case TimeBase():
+                self.require(Feature.GUARDED_TIME)
+                change.check_follows(self.time_base)
+                return replace(self, time_base=change)
             case DatabasePlan(plan, generations):
                 return self._after_plan(plan, generations, index)
 
@@ -544,6 +550,11 @@ class MetaState:
     def ttl_rules(self) -> dict[str, int]:
         """The times to live by device or pattern. A database is among both."""
         return self.ttls.by_rule(self.databases)
+
+    @property
+    def expiry_delay_ns(self) -> int:
+        """How far expiry was behind the clock at the last record. That is exact enough only for reports."""
+        return 0 if self.time_base is None else max(0, self.time_base.ahead_ms) * 1_000_000
 
     def expiry_basis(self, database: str) -> bytes:
         """A digest of the rules that the expiry of a database follows. It changes if one of them does."""

@@ -33,6 +33,11 @@ def time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
         return None
 
 
+def utc_text(time_ms: int) -> str:
+    """A reading of a clock for a message. SQL takes it as a timestamp."""
+    return time_text(time_ms, UTC, Precision.MS) or f"{time_ms} ms from 1970"
+
+
 def exact_time_text(time: int, zone: tzinfo, precision: Precision) -> str | None:
     """As `time_text`, but with the fraction of the second, if there is one. So it can name a single point."""
     whole = time_text(time, zone, precision)

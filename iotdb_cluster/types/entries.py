@@ -50,6 +50,8 @@ class EntryKind(IntEnum):
     """Meta log: a job has reported, or is removed from the list."""
     PIPE = 41
     """Meta log: a step of a pipe, at its edge or at its centre."""
+    TIME_BASE = 42
+    """Meta log: the time that expiry trusts, and the jumps of the clock that it ignores."""
     PLAN_3 = 67
     """Data group's log: a plan of format 3. The number of a plan's kind is 64 plus its format."""
     PLAN_4 = 68
@@ -83,6 +85,7 @@ FIRST_FORMATS: Mapping[int, int] = {
     EntryKind.JOB: FORMAT_6,
     EntryKind.NODE_ZONE: FORMAT_6,
     EntryKind.PIPE: FORMAT_6,
+    EntryKind.TIME_BASE: FORMAT_7,
 }
 """The first format with each kind of entry. Format 2 has all other kinds."""
 

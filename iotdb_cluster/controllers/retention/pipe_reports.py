@@ -32,9 +32,10 @@ def reason_of_loss(loss: Loss) -> str:
 
 
 def holds_expiry(state: MetaState, pipe: Pipe, time_ns: int) -> bool:
-    """True if expired points wait for the pipe."""
+    """True if expired points wait for the pipe, at this agreed time."""
     database = pipe.options.database
-    return has_ttl(state, database) and pipe.name in ExpiryHolds(state, database, time_ns).holding_pipes
+    guarded_ns = time_ns - state.expiry_delay_ns
+    return has_ttl(state, database) and pipe.name in ExpiryHolds(state, database, guarded_ns).holding_pipes
 
 
 def pipe_reports(state: MetaState, time_ns: int) -> tuple[PipeReport, ...]:

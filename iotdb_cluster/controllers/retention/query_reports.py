@@ -39,6 +39,7 @@ def reason_of(loss: Loss) -> str:
 def query_reports(state: MetaState, time_ns: int) -> tuple[QueryReport, ...]:
     """A report for each query, and for each dropped one whose losses are not cleared."""
     queries, now = state.continuous_queries, state.precision.from_ns(time_ns)
+    guarded_now = state.precision.from_ns(time_ns - state.expiry_delay_ns)
     pending, reports = PendingWindows(queries, state.precision, now), []
     for query in queries.queries:
         waiting = [guard for guard in queries.guarded if query.name in guard.waits_for]
@@ -52,7 +53,7 @@ def query_reports(state: MetaState, time_ns: int) -> tuple[QueryReport, ...]:
                 error=error_of(state, query),
                 lag_s=pending.lag_seconds(query),
                 busy_s=pending.busy_seconds(query),
-                expiry_wait_s=max(0, now - since) // state.precision.per_second if waiting else None,
+                expiry_wait_s=max(0, guarded_now - since) // state.precision.per_second if waiting else None,
                 expiring=tuple(current_path_text(guard.database) for guard in waiting),
                 losses=len(queries.losses_of(query.name)),
                 first_loss=_first_loss(state, query.name),
