@@ -1,6 +1,6 @@
 """Lists devices, and reads their rows in blocks."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,19 +12,16 @@ from iotdb_cluster.client.statuses import check
 from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.columns.device_pages import Devices
 from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.scan_progress import ScanProgress
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.errors import MalformedInput, RemoteError, Unsupported, ValueRefused
+from iotdb_cluster.errors import MalformedInput, RemoteError, RequestError, Unsupported, ValueRefused
+from iotdb_cluster.payloads.device_scans import encode_scan
 from iotdb_cluster.payloads.devices import decode_devices, decode_page
-from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, RowChoice
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.wire import structs
 from iotdb_cluster.wire.codec import ApplicationError
-
-_FIRST_OFFER = 512
-_LEAST_OFFER = 8
-"""The node looks at all devices of a request, even if few fit into the page. So their number follows the pages."""
-_GROWTH = 4
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -69,31 +66,41 @@ class DeviceCalls:
         paths = self.devices(devices).paths if isinstance(devices, str) else tuple(devices)
         if len(set(paths)) < len(paths):
             raise ValueRefused("a scan names a device twice: name each once")
-        waiting, offer, resume = np.arange(len(paths), dtype=np.int32), _FIRST_OFFER, None
-        while len(waiting):
-            request = structs.DeviceScan(
-                devices=[paths[at] for at in waiting[:offer].tolist()],
-                measurements=None if measurements is None else list(measurements),
-                first=LEAST_TIME if first is None else first,
-                last=GREATEST_TIME if last is None else last,
-                rows=int(rows),
-                resume=resume,
-            )
-            answer = self._call("scanDevices", request)
-            page, places = decode_page(answer.page), np.array(answer.positions, np.intp)
-            if len(places) != len(page.counts) or places.min() != 0 or places.max() >= len(request.devices):
-                raise MalformedInput(f"a page of {len(page.counts)} devices that were not all requested")
-            read, resume = waiting[places], page.resume
-            waiting = np.delete(waiting, places)
-            if resume is not None:
-                waiting = np.insert(waiting, 0, read[-1])
-            offer = max(_LEAST_OFFER, offer // 2) if answer.isFull else min(SCAN_MAX_DEVICES, offer * _GROWTH)
-            if len(page.times):
-                positions, counts = read[page.counts > 0], page.counts[page.counts > 0]
-                names = tuple([paths[at] for at in positions.tolist()])
-                yield DeviceBlock(names, positions, counts, page.times, page.columns)
+        scan = DeviceScan(
+            devices=paths,
+            measurements=None if measurements is None else frozenset(measurements),
+            first=LEAST_TIME if first is None else first,
+            last=GREATEST_TIME if last is None else last,
+            rows=rows,
+        )
+        yield from _blocks(scan, self._scan_page)
 
-    def _call(self, method: str, argument: object) -> Any:
+    def query(self, scan: DeviceScan) -> Iterator[DeviceBlock]:
+        return _blocks(scan, self._query_page)
+
+    def _query_page(self, scan: DeviceScan) -> Any:
+        try:
+            return self._call("queryDevices", encode_scan(scan), Feature.SCAN_CLAUSES)
+        except RequestError as error:
+            if error.code != Unsupported.code:
+                raise
+            if scan.has_clauses:
+                raise Unsupported(error.message) from error
+            return self._scan_page(scan)
+
+    def _scan_page(self, scan: DeviceScan) -> Any:
+        """Users' programs may be newer than the nodes, so they use the older call."""
+        request = structs.DeviceScan(
+            devices=list(scan.devices),
+            measurements=None if scan.measurements is None else sorted(scan.measurements),
+            first=scan.first,
+            last=scan.last,
+            rows=int(scan.rows),
+            resume=scan.resume,
+        )
+        return self._call("scanDevices", request)
+
+    def _call(self, method: str, argument: object, feature: Feature = Feature.DEVICE_SCANS) -> Any:
         def attempt(login: Login, timeout_ms: int) -> Any:
             answer = login.client.call(method, (login.session_id, argument), timeout_ms)
             check(answer.status)
@@ -104,8 +111,25 @@ class DeviceCalls:
         except RemoteError as error:
             if error.type != ApplicationError.UNKNOWN_METHOD:
                 raise
-            feature = Feature.DEVICE_SCANS
             raise Unsupported(
                 f"{feature.description} need release {FIRST_RELEASES[feature.first_format]} on all nodes: "
                 "finish the upgrade ('iotdb-cluster status')"
             ) from error
+
+
+def _blocks(scan: DeviceScan, ask: Callable[[DeviceScan], Any]) -> Iterator[DeviceBlock]:
+    """All pages of a scan that have rows. `ask` sends one request, and returns its `ScanAnswer`."""
+    progress = ScanProgress(scan)
+    while progress.has_more:
+        request = progress.request()
+        answer = ask(request)
+        page = decode_page(answer.page)
+        places = np.array(answer.positions, np.int64)
+        if len(places) != len(page.counts) or places.min() != 0 or places.max() >= len(request.devices):
+            raise MalformedInput(f"a page of {len(page.counts)} devices that were not all requested")
+        read = progress.advance(places, page, is_full=answer.isFull)
+        if len(page.times):
+            has_rows = page.counts > 0
+            positions = read[has_rows].astype(np.int32)
+            names = tuple(map(scan.devices.__getitem__, positions.tolist()))
+            yield DeviceBlock(names, positions, page.counts[has_rows], page.times, page.columns)

@@ -1,16 +1,17 @@
 """The session of the product's own clients: the gateway, the PostgreSQL port, the MQTT subscriber and pipes."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 
 import structlog
 
+from iotdb_cluster.client.device_calls import DeviceBlock
 from iotdb_cluster.client.failover import Failover
 from iotdb_cluster.client.logins import Login
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.devices import STRONG_READS
+from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
 from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
 
 log = structlog.get_logger()
@@ -73,6 +74,13 @@ class InternalSession(Session):
         return routes
 
     # -- calls ---------------------------------------------------------------------------------------------------------
+
+    def query_devices(self, scan: DeviceScan) -> Iterator[DeviceBlock]:
+        """The rows or partial aggregates of any number of distinct devices. Paths and names have their stored form.
+
+        Until an upgrade to format 7 is finished, a scan that `has_clauses` raises `Unsupported` before its first block.
+        """
+        return self._devices.query(scan)
 
     def report_refusal(self, causes: Sequence[str]) -> None:
         """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""

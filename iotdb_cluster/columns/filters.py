@@ -71,7 +71,7 @@ def fulfilled(condition: Filter, points: Points, data_type: DataType) -> Mask:
         case Compare(op, FilterKind.TIME, constant):
             return _compare_integers(op, points.times, constant.value)
         case Compare(op, _, constant):
-            return _compare(op, points.values, data_type, constant.value)
+            return compare(op, points.values, data_type, constant.value)
         case _:
             assert_never(condition)
 
@@ -87,12 +87,16 @@ def may_match(
             one, other = (may_match(each, least, greatest, data_type, negated=negated) for each in (left, right))
             return one & other if _needs_both(condition, negated=negated) else one | other
         case Compare(op, FilterKind.VALUE, constant):
-            op, value = _OPPOSITE[op] if negated else op, constant.value
-            if op is CompareOp.EQ:
-                is_above = _compare(CompareOp.GT, least, data_type, value)
-                return ~is_above & _compare(CompareOp.GTEQ, greatest, data_type, value)
-            return _compare(op, least, data_type, value) | _compare(op, greatest, data_type, value)
+            return may_compare(_OPPOSITE[op] if negated else op, least, greatest, data_type, constant.value)
     return np.ones(len(least), np.bool_)
+
+
+def may_compare(op: CompareOp, least: Values, greatest: Values, data_type: DataType, constant: Any) -> Mask:
+    """False for each range of values in which `compare` is true for no value."""
+    if op is CompareOp.EQ:
+        is_above = compare(CompareOp.GT, least, data_type, constant)
+        return ~is_above & compare(CompareOp.GTEQ, greatest, data_type, constant)
+    return compare(op, least, data_type, constant) | compare(op, greatest, data_type, constant)
 
 
 def time_bounds(condition: Filter | None) -> tuple[int, int]:
@@ -180,7 +184,8 @@ def _check_compare(condition: Compare, data_type: DataType | None) -> None:
             raise Unsupported(f"a comparison of the kind {condition.kind.name}")
 
 
-def _compare(op: CompareOp, values: Values, data_type: DataType, constant: Any) -> Mask:
+def compare(op: CompareOp, values: Values, data_type: DataType, constant: Any) -> Mask:
+    """True for each value for which `value op constant` holds. The constant must fit the type."""
     match data_type:
         case DataType.INT32 | DataType.INT64:
             return _compare_integers(op, values, constant)

@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.frames import Column, ranges
 from iotdb_cluster.columns.values import Times, Values
+from iotdb_cluster.types.devices import LOW_BITS
 
 SKIPPED_POINTS = 4_096
 """Runs are copied before they are reduced if this saves so many points, and three quarters of all."""
@@ -73,6 +74,10 @@ class Runs:
             case "sum":
                 with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid sums
                     return self._reduce(np.add, values, np.dtype(np.float64))
+            case "high sum":
+                return self._reduce(np.add, values.astype(np.int64, copy=False) >> LOW_BITS, np.dtype(np.int64))
+            case "low sum":
+                return self._reduce(np.add, values & np.int64((1 << LOW_BITS) - 1), np.dtype(np.int64))
             case "least":
                 return self._reduce(np.logical_and if values.dtype == np.bool_ else np.fmin, values, values.dtype)
             case "greatest":

@@ -5,7 +5,6 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import TypeVar
 
-from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.filters import check_filter
 from iotdb_cluster.columns.values import Value
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
@@ -14,7 +13,7 @@ from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.timeseries.read.device_scan import DeviceScanner, PageLimits
+from iotdb_cluster.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader, last_in, open_reader
 from iotdb_cluster.timeseries.schema.listing import Listed, Listing, listed
@@ -155,9 +154,9 @@ class StoreReads:
         views = self._state.database_views(devices, series)
         return [self._pinned(DatabaseReader(view, self._access), view.pinned) for view in views]
 
-    def scan_devices(self, scan: DeviceScan, limits: PageLimits, check: Callable[[], None]) -> DevicePage:
-        """The first page of a scan whose devices lie in one database. `check` may stop it between two chunks."""
-        return DeviceScanner(scan, self.open_devices, self.known_series, check).page(limits)
+    def scanner(self, scan: DeviceScan, check: Callable[[], None]) -> DeviceScanner:
+        """For a scan whose devices lie in one database. `check` may stop it between two chunks."""
+        return DeviceScanner(scan, self.open_devices, self.known_series, check)
 
     def _pinned(self, reader: Reader, paths: list[str]) -> Reader:
         """The reader, which releases these files when it is closed."""

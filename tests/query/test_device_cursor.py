@@ -5,6 +5,7 @@ import asyncio
 import numpy as np
 import pytest
 
+from iotdb_cluster.columns import scan_progress
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.query.scan import devices
 from iotdb_cluster.query.scan.devices import DeviceCursor, ScannedDevices
@@ -20,7 +21,7 @@ def scanning(region_count):
     regions = {device: number % region_count for number, device in enumerate(ROW_COUNTS)}
 
     async def scan_devices(finder, scan, grants, max_cells):
-        devices.check_scan(scan)
+        assert len(set(scan.devices)) == len(scan.devices) <= MAX_DEVICES
         positions = [at for at, device in enumerate(scan.devices) if regions[device] == regions[scan.devices[0]]]
         counts = []
         times = []
@@ -50,7 +51,7 @@ async def times_by_device(cursor):
 @pytest.mark.parametrize("region_count", [1, 3, 50])
 @pytest.mark.parametrize("max_cells", [1, 5, 1_000])
 def test_each_row_comes_once_and_in_order_of_time(monkeypatch, region_count, max_cells):
-    monkeypatch.setattr(devices, "SCAN_MAX_DEVICES", MAX_DEVICES)
+    monkeypatch.setattr(scan_progress, "SCAN_MAX_DEVICES", MAX_DEVICES)
     monkeypatch.setattr(devices, "scan_devices", scanning(region_count))
 
     times = asyncio.run(times_by_device(DeviceCursor(None, SCAN, max_cells)))

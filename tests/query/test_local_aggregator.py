@@ -12,13 +12,13 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from iotdb_cluster.columns.values import NUMBERS
-from iotdb_cluster.query.aggregate import local_aggregator
 from iotdb_cluster.query.aggregate.aggregators import LAST_FUNCTIONS, Aggregator, stored_aggregator
 from iotdb_cluster.query.aggregate.local_aggregator import LocalAggregator
 from iotdb_cluster.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.remote.calls import WindowsOfSeries
+from iotdb_cluster.query.scan import part_aggregator
 from iotdb_cluster.timeseries.read.chunks import LAST, FileSource
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
@@ -181,6 +181,6 @@ def test_one_merge_takes_a_limited_number_of_runs(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(
         PartialAggregates, "merge", lambda self, at, *rest: merged.append(len(at)) or merge(self, at, *rest)
     )
-    monkeypatch.setattr(local_aggregator, "BATCH_RUNS", 3)
+    monkeypatch.setattr(part_aggregator, "BATCH_RUNS", 3)
     assert [number + 0.5 for number in range(7)] == sums_of(bench, devices)
     assert merged == [3, 3, 1]

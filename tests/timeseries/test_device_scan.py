@@ -14,8 +14,8 @@ from iotdb_cluster.query.remote.last_point_bytes import (
     encode_last_points,
     encode_series,
 )
-from iotdb_cluster.timeseries.read.device_scan import PageLimits
 from iotdb_cluster.timeseries.read.last_points import LastPoints, LastPointSearch, SeriesTable
+from iotdb_cluster.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
@@ -28,7 +28,7 @@ EVER = min(TIMES), max(TIMES)
 def pages_of(store, scan, limits):
     """Each page after a trip through its bytes, with the devices that it has read."""
     while scan.devices:
-        page = decode_page(encode_page(store.scan_devices(scan, limits, lambda: None)))
+        page = decode_page(encode_page(store.scanner(scan, lambda: None).page(limits)))
         yield scan.devices[: len(page.counts)], page
         finished = len(page.counts) - (page.resume is not None)
         scan = replace(scan, devices=scan.devices[finished:], resume=page.resume)
@@ -123,7 +123,7 @@ def test_a_scan_of_two_databases_must_be_routed_again(long_strings):
     long_strings.write(create("root.b.c.d.s", DataType.INT32))
     scan = DeviceScan(["root.a.m", "root.b.c.d"], None, *EVER, RowChoice.ALL)
     with pytest.raises(SlotMoving):
-        long_strings.store.scan_devices(scan, PageLimits(100, 1_000), lambda: None)
+        long_strings.store.scanner(scan, lambda: None).page(PageLimits(100, 1_000))
 
 
 def test_a_response_has_as_many_last_points_as_fit(long_strings):
@@ -135,7 +135,7 @@ def test_a_response_has_as_many_last_points_as_fit(long_strings):
 
 def test_a_page_that_is_cut_off_is_refused(long_strings):
     scan = DeviceScan(["root.a.m"], None, 0, 1, RowChoice.ALL)
-    data = encode_page(long_strings.store.scan_devices(scan, PageLimits(100, 1_000), lambda: None))
+    data = encode_page(long_strings.store.scanner(scan, lambda: None).page(PageLimits(100, 1_000)))
     for length in range(len(data)):
         with pytest.raises(MalformedInput):
             decode_page(data[:length])

@@ -10,13 +10,13 @@ from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Column, Points
 from iotdb_cluster.columns.values import TIME, Value, array_of
 from iotdb_cluster.pending import gather
-from iotdb_cluster.query.aggregate.hourly import hour_runs, hours_fit, hours_have
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.operators.streams import RowStream, in_memory
 from iotdb_cluster.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.query.rows import Rows
+from iotdb_cluster.query.scan.hourly import hour_runs, hours_fit, hours_have
 from iotdb_cluster.timeseries.read.pieces import WholePart
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.types.filters import Filter

@@ -8,27 +8,29 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.columns.device_pages import DevicePage
-from iotdb_cluster.columns.values import TIME
+from iotdb_cluster.columns.scan_progress import ScanProgress
 from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import ScanRequest
+from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
 from iotdb_cluster.query.scan.routes import RouteFinder
+from iotdb_cluster.query.scan.scan_checks import check_scan as check_scan  # noqa: PLC0414
 from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable
-from iotdb_cluster.timeseries.read.device_scan import PageLimits
-from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan
-from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.paths import check_device, is_prefix, split_series
+from iotdb_cluster.timeseries.read.page_reader import PageLimits, empty_page
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.paths import is_prefix, split_series
 
 PAGE_CELLS = 1 << 20
 _CELL_BYTES = 9
 """The most bytes of a cell on the wire, apart from the content of a string."""
-_LEAST_OFFERED = 16
-"""Each page costs some work for all devices that are offered to it. So a cursor follows the number that fitted last."""
+_CACHED_CHARACTERS = 1 << 21
+_CACHED_REGIONS = 64
+"""Regions keep their state of the meta group alive, so there are only a few of them."""
 
 Readable = frozenset[str] | None
 """The measurements of a device that a user may read. None stands for all."""
@@ -60,11 +62,33 @@ class _Home(NamedTuple):
     readable: Readable
 
 
+class _Region(NamedTuple):
+    """The devices of a request that have the home of the first one, according to one state of the meta group."""
+
+    state: MetaState
+    home: _Home
+    positions: Sequence[int]
+    devices: tuple[str, ...]
+    slots: Sequence[Slot]
+
+
+class RegionCache(BoundedCache[tuple[tuple[str, ...], frozenset[str] | None], _Region]):
+    """By the devices of a request and the grants, because dashboards repeat both. The size counts characters."""
+
+    def __init__(self) -> None:
+        super().__init__(_CACHED_CHARACTERS)
+
+
 class ScannedDevices(NamedTuple):
     positions: Sequence[int]
     """The ascending positions in the request of the devices that were offered to the page. The first is 0."""
     page: DevicePage
     """It may end before the last of them."""
+
+    @property
+    def is_full(self) -> bool:
+        """True if the page has ended because of its size."""
+        return len(self.page.counts) < len(self.positions) or self.page.resume is not None
 
 
 async def scan_devices(
@@ -85,46 +109,31 @@ class DeviceCursor:
 
     def __init__(self, finder: RouteFinder, scan: DeviceScan, max_cells: int = PAGE_CELLS) -> None:
         self._finder = finder
-        self._scan = scan
+        self._progress = ScanProgress(scan)
         self._max_cells = max_cells
-        self._waiting = np.arange(len(scan.devices))
-        """The positions in the scan of the devices with unread rows. `_resume` applies to the first of them."""
-        self._resume = scan.resume
-        self._offered_count = SCAN_MAX_DEVICES
 
     @property
     def has_more(self) -> bool:
-        return len(self._waiting) > 0 and self._scan.first <= self._scan.last
+        return self._progress.has_more
 
     async def next_page(self) -> tuple[NDArray[np.intp], DevicePage]:
         """The position in the scan of each device of the next page, and that page."""
-        offered = [self._scan.devices[at] for at in self._waiting[: self._offered_count].tolist()]
-        scan = replace(self._scan, devices=offered, resume=self._resume)
-        in_region, page = await scan_devices(self._finder, scan, None, self._max_cells)
-        read = np.array(in_region[: len(page.counts)])
-        positions = self._waiting[read]
-        # A page covers one region, so it may skip devices. These keep waiting.
-        self._waiting = np.delete(self._waiting, read)
-        self._resume = page.resume
-        if page.resume is not None:
-            # The page has ended within its last device, so that device must come first in the next request.
-            self._waiting = np.insert(self._waiting, 0, positions[-1])
-        self._offered_count = min(SCAN_MAX_DEVICES, max(_LEAST_OFFERED, 2 * int(read[-1] + 1)))
-        return positions, page
+        scanned = await scan_devices(self._finder, self._progress.request(), None, self._max_cells)
+        places = np.array(scanned.positions[: len(scanned.page.counts)])
+        return self._progress.advance(places, scanned.page, is_full=scanned.is_full), scanned.page
 
 
 async def _scan_once(
     finder: RouteFinder, scan: DeviceScan, grants: ReadGrants | None, max_cells: int
 ) -> ScannedDevices:
     node, context = finder.node, finder.context
-    state = node.cluster.ready_state()
-    home_of = _homes(state, grants)
-    home = home_of(scan.devices[0])
-    inside = (at for at, device in enumerate(scan.devices) if home.database is None or is_prefix(home.database, device))
-    positions = [at for at in inside if home_of(scan.devices[at]) == home]
+    state, home, positions, devices, slots = _first_region(node, tuple(scan.devices), grants)
     if home.database is None or home.group is None or home.readable == frozenset():
-        return ScannedDevices(positions, DevicePage(np.zeros(len(positions), ENDS), np.empty(0, TIME), {}))
-    scan = replace(scan, devices=[scan.devices[at] for at in positions], readable=home.readable)
+        return ScannedDevices(positions, empty_page(len(positions)))
+    aggregation = scan.aggregation
+    if aggregation is not None and len(devices) < len(scan.devices):
+        aggregation = replace(aggregation, groups=[aggregation.groups[at] for at in positions])
+    scan = replace(scan, devices=devices, readable=home.readable, aggregation=aggregation)
     request = ScanRequest(
         home.group,
         context.consistency,
@@ -132,7 +141,7 @@ async def _scan_once(
         database=home.database,
         scan=scan,
         max_cells=max_cells,
-        slots=sorted(state.slot_map.slots_of_devices(home.database, scan.devices)),
+        slots=slots,
         slot_count=state.slot_map.slot_count,
     )
     await finder.members.catch_up([home.group])
@@ -142,6 +151,23 @@ async def _scan_once(
         return ScannedDevices(positions, page)
     await check_readable(node, member, request.slots, context.deadline, is_strong=context.is_strong)
     return ScannedDevices(positions, read_page(node, member, request, context))
+
+
+def _first_region(node: NodeParts, devices: tuple[str, ...], grants: ReadGrants | None) -> _Region:
+    state = node.cluster.ready_state()
+    regions = node.caches.of(RegionCache)
+    key = devices, None if grants is None else grants.places
+    region = regions.get(key)
+    if region is not None and region.state is state:
+        return region
+    home_of = _homes(state, grants)
+    home = home_of(devices[0])
+    inside = (at for at, device in enumerate(devices) if home.database is None or is_prefix(home.database, device))
+    positions = [at for at in inside if home_of(devices[at]) == home]
+    own = tuple([devices[at] for at in positions])
+    slots = [] if home.database is None else sorted(state.slot_map.slots_of_devices(home.database, own))
+    size = max(sum(map(len, devices)), _CACHED_CHARACTERS // _CACHED_REGIONS)
+    return regions.put(key, _Region(state, home, positions, own, slots), size)
 
 
 def _homes(state: MetaState, grants: ReadGrants | None) -> Callable[[str], _Home]:
@@ -164,17 +190,10 @@ def read_page(node: NodeParts, member: DataGroupMember, request: ScanRequest, co
     """Read a page from a member that may answer for its slots. Raises `SlotMoving` if one has left meanwhile."""
     half_response = node.page_max_bytes // 2
     cells = max(1, min(request.max_cells, PAGE_CELLS, half_response // _CELL_BYTES))
-    page = member.store.scan_devices(request.scan, PageLimits(cells, text_bytes=half_response), context.check)
+    limits = PageLimits(cells, text_bytes=half_response)
+    scanner = member.store.scanner(request.scan, context.check)
+    aggregation = request.scan.aggregation
+    page = scanner.page(limits) if aggregation is None else aggregate_page(scanner, aggregation, limits)
     check_held(member, request.slots)
     check_known(member, request.slots, request.slot_count)
     return page
-
-
-def check_scan(scan: DeviceScan) -> None:
-    """Raise `ValueRefused` or `PathIllegal` for an invalid request."""
-    if not 0 < len(scan.devices) <= SCAN_MAX_DEVICES:
-        raise ValueRefused(f"a scan of {len(scan.devices)} devices: ask for 1 to {SCAN_MAX_DEVICES} in one request")
-    if len(set(scan.devices)) < len(scan.devices):
-        raise ValueRefused("a scan names a device twice: name each once")
-    for device in scan.devices:
-        check_device(device)

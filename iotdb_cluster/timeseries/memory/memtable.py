@@ -67,6 +67,18 @@ Row = tuple[str, int, RowShape, tuple[Value, ...]]
 """Device, time, shape and converted values."""
 
 
+class BlockIndex(NamedTuple):
+    """What a reader of many devices must know of the times of a block."""
+
+    first: Times
+    last: Times
+    """The least and the greatest time of each device."""
+    unsorted: tuple[str, ...]
+    """The devices whose times do not ascend."""
+    min_time: int
+    max_time: int
+
+
 class MemoryBlock:
     """Rows that arrived together or were joined. `clean` is the number of the last deletion that was applied."""
 
@@ -83,6 +95,34 @@ class MemoryBlock:
         numpy lets other threads run meanwhile. The thread that applies all entries would have to wait for them.
         """
         return int(self.rows.times.max())
+
+    @cached_property
+    def index(self) -> BlockIndex:
+        """The first reader computes it, so that later ones pay only for the rows that they need."""
+        times, ends = self.rows.times.astype(TIME, copy=False), self.rows.ends
+        begins = ends - self.rows.counts
+        is_later = times[1:] > times[:-1]
+        is_later[ends[:-1] - 1] = True
+        unsorted: tuple[str, ...] = ()
+        if len(ends) == len(times):
+            first = last = times
+        elif is_later.all():
+            first, last = times[begins], times[ends - 1]
+        else:
+            first, last = np.minimum.reduceat(times, begins), np.maximum.reduceat(times, begins)
+            places = np.unique(ends.searchsorted(np.flatnonzero(~is_later), "right"))
+            unsorted = tuple([self.rows.devices[place] for place in places.tolist()])
+        return BlockIndex(first, last, unsorted, int(first.min()), int(last.max()))
+
+
+class WaitingRows(NamedTuple):
+    """Single rows that are no block yet, and the number of the last deletion before them."""
+
+    rows: tuple[Row, ...]
+    clean: int
+
+    def as_block(self) -> MemoryBlock:
+        return MemoryBlock(arrays_of_rows(self.rows), self.clean)
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,10 +261,9 @@ class MemoryTable:
         rows = tuple(self.rows) if device in self._row_devices else ()
         return SeriesMemory(device, measurement, data_type, tuple(self.blocks), rows, deletions, self.clean)
 
-    def open_parts(self) -> list[tuple[DeviceRows | tuple[Row, ...], int]]:
-        """As `parts`, but the single rows as they are."""
-        parts: list[tuple[DeviceRows | tuple[Row, ...], int]] = [(block.rows, block.clean) for block in self.blocks]
-        return [*parts, (tuple(self.rows), self.clean)] if self.rows else parts
+    def open_parts(self) -> list[MemoryBlock | WaitingRows]:
+        """All rows, oldest first. This is quick, so a reader may call it under the lock."""
+        return [*self.blocks, WaitingRows(tuple(self.rows), self.clean)] if self.rows else [*self.blocks]
 
     def parts(self) -> list[tuple[DeviceRows, int]]:
         """All rows, oldest first, each part with the number of the last deletion before it."""

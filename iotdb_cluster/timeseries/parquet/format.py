@@ -199,6 +199,11 @@ class FileIndex:
             return []
         return self.parts.listed(self.part_starts.at(at), self.part_starts.at(at + 1))
 
+    def position_of(self, key: tuple[str, DataType]) -> int | None:
+        """The position of the column with the values of series of this measurement and type. None if there is none."""
+        position, data_type = self.columns.get(key[0], (0, None))
+        return position if data_type is key[1] else None
+
     def fill_of(self, part: Part, measurement: str) -> str:
         """The `Fill` of a measurement in a part."""
         return self.fills[part.fill][self.columns[measurement][0] - len(FIXED_COLUMNS)]

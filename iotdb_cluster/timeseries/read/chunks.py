@@ -5,19 +5,21 @@ from collections.abc import Hashable, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise, repeat
 from operator import eq
-from typing import Literal, Protocol
+from typing import Literal, NamedTuple, Protocol
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
-from iotdb_cluster.columns.frames import Column, ranges
+from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.frames import Column, Mask, ranges
 from iotdb_cluster.columns.runs import Positions, RunStatistics
 from iotdb_cluster.columns.sparse import SparseColumns
-from iotdb_cluster.columns.values import TIME, Times, native
+from iotdb_cluster.columns.values import TIME, Times, Values, blank, native
+from iotdb_cluster.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.schema import DataType
 
 SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
 """The columns of a table of parts. A part is a run of rows of one device: where it is, and its first and last time.
@@ -26,6 +28,16 @@ SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
 """
 
 NO_PARTS = np.empty((0, 9), np.int64)
+
+
+class Bounds(NamedTuple):
+    """Limits for the values of a column in some parts. A part that is neither unknown nor listed has no value."""
+
+    is_unknown: Mask
+    places: Positions
+    """The positions of the parts whose values lie from `least` to `greatest`."""
+    least: Values
+    greatest: Values
 
 
 class Source(Protocol):
@@ -100,25 +112,24 @@ class FileSource:
         return self._reader.whole_columns(chunk, [None], keep=True)[0].values
 
     def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
-        own = self._reader.index.columns
-        here = [key for key in keys if own.get(key[0], (0, None))[1] is key[1]]
+        here = [key for key in keys if self._reader.index.position_of(key) is not None]
         found = dict(zip(here, self._reader.whole_columns(chunk, here, keep=keep), strict=True))
         return [found.get(key) for key in keys]
 
     def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
-        index = self._reader.index
-        position, data_type = index.columns.get(key[0], (0, None))
-        at, fills = position - len(FIXED_COLUMNS), set(index.parts.fill[parts[:, NUMBER]].tolist())
-        return data_type is key[1] and all(index.fills[fill][at] == Fill.ALL for fill in fills)
+        return self._fills(parts, key) <= {Fill.ALL}
 
     def is_empty(self, parts: Positions, key: ColumnKey) -> bool:
         """True if no row of these parts has a value of a column."""
+        return self._fills(parts, key) <= {Fill.NONE}
+
+    def _fills(self, parts: Positions, key: ColumnKey) -> set[str]:
         index = self._reader.index
-        position, data_type = index.columns.get(key[0], (0, None))
-        if data_type is not key[1]:
-            return True
-        at, fills = position - len(FIXED_COLUMNS), set(index.parts.fill[parts[:, NUMBER]].tolist())
-        return all(index.fills[fill][at] == Fill.NONE for fill in fills)
+        position = index.position_of(key)
+        if position is None:
+            return {Fill.NONE}
+        patterns = {0} if len(index.fills) == 1 else set(index.parts.fill[parts[:, NUMBER]].tolist())
+        return {index.fills[pattern][position - len(FIXED_COLUMNS)] for pattern in patterns}
 
     def rows(self, chunk: int) -> int:
         return self._reader.index.row_groups[chunk]
@@ -130,45 +141,52 @@ class FileSource:
 
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
         """The statistics of a column in parts that have some. None if the file does not have the column."""
-        has_column = self._reader.index.columns.get(key[0], (0, None))[1] is key[1]
+        has_column = self._reader.index.position_of(key) is not None
         return self._reader.statistics(parts[:, NUMBER], key[0], names) if has_column else None
+
+    def bounds(self, parts: Positions, key: ColumnKey) -> Bounds:
+        """What is known of the values of a column in some parts, without decoding them."""
+        no_values = blank(0, key[1])
+        is_empty = self.is_empty(parts, key)
+        if is_empty or key[1] is DataType.TEXT:
+            return Bounds(np.full(len(parts), not is_empty), np.empty(0, np.int64), no_values, no_values)
+        is_unknown = ~np.asarray(self.has_statistics(self._reader.index.parts.rows[parts[:, NUMBER]]))
+        (described,) = (~is_unknown).nonzero()
+        found = [(described[:0], no_values, no_values)]
+        if len(described):
+            own = self._reader.statistics(parts[described, NUMBER], key[0], ("least", "greatest"))
+            found.append((described[own.runs], own.partials["least"], own.partials["greatest"]))
+        return Bounds(is_unknown, *map(np.concatenate, zip(*found, strict=True)))
 
 
 class BlockSource:
     """A block in memory. It is its only chunk."""
 
-    def __init__(self, rows: DeviceRows, clean: int) -> None:
-        self.block = rows
-        self._times = rows.times.astype(TIME, copy=False)
-        self.clean = clean
-        self.min_time, self.max_time = int(self._times.min()), int(self._times.max())
+    def __init__(self, block: MemoryBlock) -> None:
+        self.block = block.rows
+        self.clean = block.clean
+        self._index = block.index
+        self.min_time, self.max_time = self._index.min_time, self._index.max_time
 
     @cached_property
-    def _out_of_order(self) -> Positions:
-        """The rows behind which a row of the same device is not later."""
-        is_later = self._times[1:] > self._times[:-1]
-        is_later[self.block.ends[:-1] - 1] = True
-        return np.flatnonzero(~is_later)
+    def _times(self) -> Times:
+        return self.block.times.astype(TIME, copy=False)
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
-        rows = self.block
-        own, wanted = _common(rows.devices, devices)
-        ends = rows.ends.astype(np.int64)
-        begins = ends - rows.counts
-        if len(self._out_of_order):
-            first, last = np.minimum.reduceat(self._times, begins), np.maximum.reduceat(self._times, begins)
-        else:
-            first, last = self._times[begins], self._times[ends - 1]
-        zero = np.zeros(len(own), np.int64)
-        return np.column_stack((zero, zero, wanted, begins[own], ends[own], own, zero + 1, first[own], last[own]))
+        own, wanted = _common(self.block.devices, devices)
+        parts = np.zeros((len(own), NO_PARTS.shape[1]), np.int64)
+        parts[:, DEVICE] = wanted
+        parts[:, END] = self.block.ends[own]
+        parts[:, BEGIN] = parts[:, END] - self.block.counts[own]
+        parts[:, NUMBER] = own
+        parts[:, WHOLE] = 1
+        parts[:, FIRST] = self._index.first[own]
+        parts[:, LAST] = self._index.last[own]
+        return parts
 
     def unsorted(self, devices: tuple[str, ...]) -> Positions:
         """The positions of the devices whose rows are not in order."""
-        if not len(self._out_of_order):
-            return self._out_of_order
-        places = np.unique(np.searchsorted(self.block.ends, self._out_of_order, "right"))
-        names = tuple([self.block.devices[place] for place in places.tolist()])
-        return _common(names, devices)[1]
+        return _common(self._index.unsorted, devices)[1] if self._index.unsorted else np.empty(0, np.int64)
 
     def times(self, chunk: int) -> Times:
         return self._times
@@ -214,6 +232,18 @@ def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> 
         changes = np.flatnonzero((parts[1:, :columns] != parts[:-1, :columns]).any(axis=1)) + 1
         for begin, end in pairwise([0, *changes.tolist(), len(parts)]):
             yield Chunk(sources[parts.item(begin, SOURCE)], parts.item(begin, CHUNK), parts[begin:end])
+
+
+def between(parts: Positions, first: int | Times, last: int | Times) -> Positions:
+    """A copy of some parts with only the times from `first` to `last`. Those that lose times are no longer whole."""
+    firsts = np.maximum(parts[:, FIRST], first)
+    lasts = np.minimum(parts[:, LAST], last)
+    (kept,) = (firsts <= lasts).nonzero()
+    found = parts.take(kept, axis=0)
+    firsts, lasts = firsts[kept], lasts[kept]
+    found[:, WHOLE] &= (firsts == found[:, FIRST]) & (lasts == found[:, LAST])
+    found[:, FIRST], found[:, LAST] = firsts, lasts
+    return found
 
 
 def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, Positions]:

@@ -5,11 +5,10 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import DeviceRows
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED, Deletion
-from iotdb_cluster.timeseries.memory.memtable import MemoryTable, Row, SeriesMemory
+from iotdb_cluster.timeseries.memory.memtable import MemoryBlock, MemoryTable, SeriesMemory, WaitingRows
 from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.types.buckets import BUCKETS
@@ -104,8 +103,7 @@ class DatabaseView:
     database: str
     devices: tuple[str, ...]
     files: tuple[Indexed, ...]
-    memory: tuple[tuple[DeviceRows | tuple[Row, ...], int], ...]
-    """Each with the number of the last deletion before it."""
+    memory: tuple[MemoryBlock | WaitingRows, ...]
     deletions: tuple[Deletion, ...]
     """Those that may affect the database."""
 

@@ -13,7 +13,7 @@ from iotdb_cluster.columns.frames import Mask, ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.timeseries.memory.deletions import Deletion, without_deleted
-from iotdb_cluster.timeseries.memory.memtable import arrays_of_rows
+from iotdb_cluster.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.chunks import (
@@ -31,6 +31,7 @@ from iotdb_cluster.timeseries.read.chunks import (
     Chunk,
     FileSource,
     Source,
+    between,
     chunks_of,
     searched,
 )
@@ -43,22 +44,25 @@ VALUE_BYTES = 8
 
 
 class DatabaseReader:
-    """Some devices of one database as they were when the reader was opened. Choose its parts once."""
+    """Some devices of one database as they were when the reader was opened.
+
+    Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
+    """
 
     def __init__(self, view: DatabaseView, access: FileAccess) -> None:
         self.database = view.database
         self.devices = tuple(sorted(view.devices))
         self.cache = access.cache
+        self._access = access
         self._deletions = view.deletions
         self._files = [FileSource(access, file, index) for file, index in view.files]
-        self._blocks = [
-            BlockSource(rows if isinstance(rows, DeviceRows) else arrays_of_rows(rows), clean)
-            for rows, clean in view.memory
-        ]
+        self._blocks = [BlockSource(each if isinstance(each, MemoryBlock) else each.as_block()) for each in view.memory]
         self._sources: list[Source] = [*self._files, *self._blocks]
         """The oldest comes first."""
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
         """Pairs, sorted: the key of a part, and the rows of a newer part between its first and last time."""
+        self._sharing = self._covered
+        """The sorted keys of the parts on both sides of these pairs."""
         self._on_close: Callable[[], None] | None = None
 
     def when_closed(self, action: Callable[[], None]) -> None:
@@ -72,13 +76,34 @@ class DatabaseReader:
         if action is not None:
             action()
 
-    def parts(self, first: int, last: int) -> Positions:
-        """The parts with times between two times, both included.
+    def over(self, rows: DeviceRows) -> "DatabaseReader":
+        """A reader of the same devices that has only these rows, which are merged already."""
+        return DatabaseReader(DatabaseView(self.database, self.devices, (), (MemoryBlock(rows, 0),), ()), self._access)
+
+    def spans(self, first: int, last: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
+        """Divide a range of times from one end on, so that each span meets about twice as many new sources."""
+        sources = [each for each in self._sources if each.min_time <= last and first <= each.max_time]
+        edges = sorted([each.max_time if newest_first else each.min_time for each in sources], reverse=newest_first)
+        count = 1
+        while count < len(edges):
+            edge = edges[count]
+            if newest_first and edge < min(last, edges[0]):
+                yield edge + 1, last
+                last = edge
+            elif not newest_first and edge > max(first, edges[0]):
+                yield first, edge - 1
+                first = edge
+            count *= 2
+        yield first, last
+
+    def parts(self, first: int, last: int, *, places: Positions | None = None) -> Positions:
+        """The parts with times between two times, both included. With `places`, only those of these devices.
 
         `FIRST` and `LAST` are the bounds of what counts. So a part may begin with earlier rows and end with later ones.
         """
-        every = np.arange(len(self.devices))
-        tables = [self._parts_in(number, every, first, last) for number in range(len(self._sources))]
+        self._forget_parts()
+        places = np.arange(len(self.devices)) if places is None else places
+        tables = [self._parts_in(number, places, first, last) for number in range(len(self._sources))]
         return self._with_covers(self._with_sorted_memory(np.concatenate([NO_PARTS, *tables]), first, last))
 
     def last_parts(self, first: int, last: int) -> Positions:
@@ -86,6 +111,7 @@ class DatabaseReader:
 
         After years there are many files, and the newest ones usually have the last rows of all devices.
         """
+        self._forget_parts()
         begins = np.full(len(self.devices), LEAST_TIME)
         """Where the last part of each device begins, as far as it is known."""
         tables = [NO_PARTS]
@@ -96,7 +122,12 @@ class DatabaseReader:
             tables.append(found := self._parts_in(number, wanted, first, last))
             np.maximum.at(begins, found[:, DEVICE], found[:, FIRST])
         table = self._with_sorted_memory(np.concatenate(tables), first, last)
-        return self._with_covers(_between(table, begins[table[:, DEVICE]], last))
+        return self._with_covers(between(table, begins[table[:, DEVICE]], last))
+
+    def _forget_parts(self) -> None:
+        del self._sources[len(self._files) + len(self._blocks) :]
+        self._covered = self._sharing = np.empty(0, np.int64)
+        self._covers = NO_PARTS
 
     def _parts_in(self, number: int, places: Positions, first: int, last: int) -> Positions:
         """The parts of some devices in one source, without those that a deletion removes whole."""
@@ -106,7 +137,7 @@ class DatabaseReader:
         is_every = len(places) == len(self.devices)
         parts = source.parts_of(self.devices if is_every else tuple([self.devices[at] for at in places.tolist()]))
         if first > source.min_time or last < source.max_time:
-            parts = _between(parts, first, last)
+            parts = between(parts, first, last)
         parts[:, SOURCE] = number
         parts[:, DEVICE] = places[parts[:, DEVICE]]
         for deletion, is_matching, measurement in self._deletions_in(source):
@@ -139,7 +170,7 @@ class DatabaseReader:
         rows = joined([without_deleted(rows, clean, self._deletions) for rows, clean in blocks])
         if not len(rows):
             return table
-        self._sources.append(BlockSource(rows, max([each.number for each in self._deletions], default=0)))
+        self._sources.append(BlockSource(MemoryBlock(rows, max([each.number for each in self._deletions], default=0))))
         return np.concatenate((table, self._parts_in(len(self._sources) - 1, places, first, last)))
 
     def _with_covers(self, table: Positions) -> Positions:
@@ -159,7 +190,29 @@ class DatabaseReader:
         keys = _keys(table[covered])
         by_key = np.argsort(keys, kind="stable")
         self._covered, self._covers = keys[by_key], covers[by_key]
+        self._sharing = np.sort(np.concatenate((keys, _keys(covers))))
         return table
+
+    def may_share_rows(self, parts: Positions) -> Mask:
+        """False for the parts whose rows have no cell in another source."""
+        if not len(self._sharing):
+            return np.zeros(len(parts), np.bool_)
+        keys = _keys(parts)
+        return self._sharing.searchsorted(keys) < self._sharing.searchsorted(keys, "right")
+
+    def with_exact_rows(self, parts: Positions, check: Callable[[], None]) -> Positions:
+        """The parts that have rows from `FIRST` to `LAST`, with a `BEGIN` and `END` that enclose exactly these."""
+        is_cut = parts[:, WHOLE] == 0
+        if not is_cut.any():
+            return parts
+        cut = parts[is_cut]
+        for chunk in self.chunks(cut):
+            check()
+            chunk.parts[:, BEGIN], chunk.parts[:, END] = chunk.rows_between(chunk.parts[:, FIRST], chunk.parts[:, LAST])
+        parts = parts.copy()
+        parts[is_cut] = cut
+        found: Positions = parts[parts[:, BEGIN] < parts[:, END]]
+        return found
 
     def chunks(self, parts: Positions) -> Iterator[Chunk]:
         """The parts of a table, divided by the chunks in which they are."""
@@ -193,7 +246,7 @@ class DatabaseReader:
 
     def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> Iterator[Mask | None]:
         """For each column, the rows of a chunk whose value is deleted or replaced; None if there are none."""
-        parts = chunk.parts[chunk.parts[:, WHOLE] == 0]
+        parts = chunk.parts[~self.is_untouched(chunk.source, chunk.parts)] if self._may_hide else NO_PARTS
         if not len(parts):
             yield from repeat(None, len(keys))
             return
@@ -217,6 +270,10 @@ class DatabaseReader:
                 elif (column := newer.source.columns(newer.number, [key], keep=True)[0]) is not None:
                     is_hidden[rows if column.valid is None else rows[column.valid[theirs]]] = True
             yield is_hidden if is_hidden.any() else None
+
+    @property
+    def _may_hide(self) -> bool:
+        return bool(self._deletions) or len(self._covered) > 0
 
     def has_deleted_series(self, chunk: Chunk) -> bool:
         """True if a deletion of single series may affect a chunk. Rows may then have lost their only values."""
@@ -242,14 +299,6 @@ class DatabaseReader:
         """True if the next query may find everything in the cache that must be decoded for these parts."""
         rows = sum(chunk.source.rows(chunk.number) for chunk in self.chunks(parts))
         return VALUE_BYTES * rows * (columns + 1) <= self.cache.limit_bytes
-
-
-def _between(parts: Positions, first: int | Times, last: int) -> Positions:
-    """Restrict parts to the times from `first` to `last`. Those with other times are no longer whole."""
-    parts[(parts[:, FIRST] < first) | (parts[:, LAST] > last), WHOLE] = 0
-    parts[:, FIRST], parts[:, LAST] = np.maximum(parts[:, FIRST], first), np.minimum(parts[:, LAST], last)
-    found: Positions = parts[parts[:, FIRST] <= parts[:, LAST]]
-    return found
 
 
 def _by_device(parts: Positions) -> tuple[Positions, Mask]:

@@ -7,8 +7,8 @@ from random import Random
 import numpy as np
 import pytest
 
-from iotdb_cluster.client import device_calls
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.columns import scan_progress
 from iotdb_cluster.errors import RequestError, SlotMoving, ValueRefused
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.plan import by_device, planner
@@ -78,7 +78,7 @@ def newest(cells):
 @pytest.mark.parametrize("page_cells", [40, 1 << 20])
 def test_a_scan_has_each_row_once(sessions, fleet, page_cells, monkeypatch):
     monkeypatch.setattr(device_scans, "PAGE_CELLS", page_cells)
-    monkeypatch.setattr(device_calls, "_FIRST_OFFER", 8)
+    monkeypatch.setattr(scan_progress, "SCAN_MAX_DEVICES", 16)
     middle = {key: row for key, row in fleet.items() if 3 <= key[1] <= 8}
     for session in sessions:
         assert fleet == cells_in(session.scan("root.fleet.**"))

@@ -9,7 +9,7 @@ from iotdb_cluster.query.remote.calls import ScanRequest
 from iotdb_cluster.query.scan import devices
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.timeseries.read.device_scan import _PageReader
+from iotdb_cluster.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.timeseries.read.last_points import LastPointSearch
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.play import play, world_of
@@ -19,7 +19,7 @@ from tests.sim.cluster.world import World
 
 _open_database = _Database.__init__
 _last_point = Sources.last_point
-_page = _PageReader.page
+_page = DeviceScanner.page
 _homes = devices._homes
 
 
@@ -46,16 +46,15 @@ def last_points_are_in_the_last_rows(self, wanted):
     self.search_last_parts(wanted)
 
 
-def next_page_skips_a_row(self):
+def next_page_skips_a_row(self, limits):
     """A page ends before a row, and says that the next one begins behind it."""
-    page = _page(self)
+    page = _page(self, limits)
     return page if page.resume is None else replace(page, resume=page.resume + 1)
 
 
-def next_page_repeats_its_device(self):
+def next_page_repeats_its_device(self, limits):
     """A page begins with the first row of its device, even if an earlier page had that."""
-    self._scan = replace(self._scan, resume=None)
-    return _page(self)
+    return _page(replace(self, scan=replace(self.scan, resume=None)), limits)
 
 
 async def devices_end_with_their_page(*arguments):
@@ -103,8 +102,8 @@ BUGS = [
     (_bug(_Database, "__init__", overwritten_points_count_twice, 20), _seeds_of(World)),
     (_bug(Sources, "last_point", last_value_outlives_its_overwrite, 20), _seeds_of(World, is_low=False)),
     (_bug(LastPointSearch, "run", last_points_are_in_the_last_rows, 20), _seeds_of(World)),
-    (_bug(_PageReader, "page", next_page_skips_a_row, 20), _seeds_of(World)),
-    (_bug(_PageReader, "page", next_page_repeats_its_device, 20), _seeds_of(World)),
+    (_bug(DeviceScanner, "page", next_page_skips_a_row, 20), _seeds_of(World)),
+    (_bug(DeviceScanner, "page", next_page_repeats_its_device, 20), _seeds_of(World)),
     (_bug(by_device, "scan_devices", devices_end_with_their_page, 20), _seeds_of(World)),
     (_bug(devices, "_homes", scan_skips_devices_that_have_moved, 20, also=_UNCHECKED), _seeds_of(SpreadWorld)),
 ]

@@ -12,6 +12,7 @@ from iotdb_cluster.columns.values import Times
 from iotdb_cluster.query.functions.windows import Grid
 from iotdb_cluster.timeseries.parquet.hours import HOUR_PARTIALS
 from iotdb_cluster.timeseries.parquet.reader import FileReader
+from iotdb_cluster.timeseries.read.visible_cells import ROW
 from iotdb_cluster.types.schema import DataType
 
 _KEPT_SHARE = 0.25
@@ -59,7 +60,7 @@ class HourRuns:
 
     def statistics(self, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
         """The runs in which a column has points, with the named partial aggregates. None if there are none."""
-        found = self.reader.hour_statistics(self.segment, key, names, keep=self.keep) if len(self.begins) else None
+        found = self._hours_of(key, names) if len(self.begins) else None
         if found is None:
             return None
         if len(found.runs) == len(self.begins) and np.array_equal(found.runs, self.begins):
@@ -73,6 +74,12 @@ class HourRuns:
         counts = runs.reduced("sum", found.counts).astype(np.int64)
         partials = {name: runs.reduced(name, found.partials[name]) for name in names}
         return RunStatistics(filled, counts, found.first[begins], found.last[ends - 1], partials)
+
+    def _hours_of(self, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
+        if key != ROW:
+            return self.reader.hour_statistics(self.segment, key, names, keep=self.keep)
+        hours = self.reader.hours(self.segment)
+        return RunStatistics(np.arange(len(hours.rows)), hours.rows, hours.first, hours.last, {})
 
 
 def hour_runs(
