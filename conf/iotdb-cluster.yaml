@@ -19,7 +19,7 @@ local_client_port: 55560
 # node starts without it.
 rpc_port: 6667
 
-# The address to listen on; 0.0.0.0 or :: for all interfaces. Empty: local_ip.
+# The address to listen on; 0.0.0.0 for all interfaces, :: also with IPv6. Empty: local_ip.
 bind_address: ""
 
 # This node votes and stores data, but leads a group only when no other member can. For a small machine.
@@ -127,7 +127,7 @@ http_port: 18080
 http_bind_address: "127.0.0.1"
 
 # Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not
-# respond, and shows their state. Empty: the seed nodes with this node's local_client_port.
+# respond, and shows their state. Empty: the known members with this node's local_client_port.
 http_nodes: ""
 
 # A PEM certificate chain for HTTP, instead of tls_cert. Requires HTTPS.

@@ -15,10 +15,12 @@ from pathlib import Path
 
 import structlog
 
-from iotdb_cluster.errors import ClusterError, Corruption, StartRefused
+from iotdb_cluster.errors import AddressMissing, ClusterError, Corruption, StartRefused
+from iotdb_cluster.network.local_node import known_members
 from iotdb_cluster.node.config import PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.node.memory_defaults import lowered_defaults
+from iotdb_cluster.node.missing_address import remedy_for_missing_address
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.machine_memory import read_memory
@@ -46,7 +48,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--remove",
         nargs=2,
         metavar=("IP", "META_PORT"),
-        help="remove a node, by asking the seed nodes in turn; exit status 0 when it is gone",
+        help="remove a node, by asking the members in turn; exit status 0 when it is gone",
     )
     mode.add_argument("--folder", dest="directory", action="store_true", help="only print the data directory")
     parser.add_argument("-c", "--conf", type=Path, default=Path("conf"), metavar="CONF_DIR", help="default: conf")
@@ -97,9 +99,9 @@ def remove(conf: Path, ip: str, meta_port: str) -> int:
     except ValueError as error:
         raise StartRefused(str(error)) from None
     settings = load(conf).settings
-    seeds = [(seed.ip, seed.meta_port) for seed in settings.seeds]
+    members = [(member.ip, member.meta_port) for member in known_members(settings)]
     remember_configuration(settings, target)
-    removal = Removal(target, seeds, lambda what: print(what, flush=True))
+    removal = Removal(target, members, lambda what: print(what, flush=True))
     return removal.run(REMOVAL_TIMEOUT_S, wait=True)
 
 
@@ -152,6 +154,9 @@ def start(
             gateway=gateway,
             show_end=show_end,
         )
+    except AddressMissing as error:
+        remedy = remedy_for_missing_address(configuration.settings)
+        raise AddressMissing(f"{error}. If the address does not come, {remedy}") from error
     finally:
         _remove_own(pid_file)
 

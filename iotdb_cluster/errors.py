@@ -207,6 +207,10 @@ class Unreachable(NoLeader):
     """A node could not be connected to. Nothing was sent."""
 
 
+class LookUpFailed(Unreachable):
+    """A host name has no known address."""
+
+
 class TlsFailed(Unreachable):
     """A certificate was refused or cannot be loaded, or only one side speaks TLS. The call had no effect."""
 
@@ -335,6 +339,10 @@ class RowsNotWritten(RequestError):
 
 class Fault(ClusterError):
     """An error of this node itself. The node stops or refuses to start, and its message says what to do."""
+
+
+class AddressMissing(Fault):
+    """This machine lacks the address to listen on. After a power cut, the network may come up later than the node."""
 
 
 class StorageFailure(Fault):

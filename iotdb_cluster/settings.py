@@ -189,7 +189,7 @@ class Settings:
         _between(0, 65_535),
     )
     bind_address: str = ADDRESS.setting(
-        "", "The address to listen on; 0.0.0.0 or :: for all interfaces. Empty: local_ip.", _bindable
+        "", "The address to listen on; 0.0.0.0 for all interfaces, :: also with IPv6. Empty: local_ip.", _bindable
     )
     avoid_leading: bool = ADDRESS.setting(
         False, "This node votes and stores data, but leads a group only when no other member can. For a small machine."
@@ -304,7 +304,7 @@ class Settings:
     http_nodes: str = HTTP.setting(
         "",
         "Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not "
-        "respond, and shows their state. Empty: the seed nodes with this node's local_client_port.",
+        "respond, and shows their state. Empty: the known members with this node's local_client_port.",
     )
     http_tls_cert: str = HTTP.setting("", "A PEM certificate chain for HTTP, instead of tls_cert. Requires HTTPS.")
     http_tls_key: str = HTTP.setting("", "The file with the private key of http_tls_cert.")

@@ -6,6 +6,8 @@ from functools import lru_cache
 
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.network.dialer import redirect
+from iotdb_cluster.network.local_node import has_run_here, known_members, own_redirects
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
 from iotdb_cluster.tls import Certificates, File, Tls
 from iotdb_cluster.types.child_environment import TLS_VARIABLES
@@ -38,9 +40,15 @@ def remember_members(known: Address, members: Iterable[Address]) -> None:
 
 
 def remember_configuration(settings: Settings, *other_meta_ports: Address) -> None:
-    """Use the secret and the certificates of a node for its own ports and those of its seed nodes."""
+    """Use the secret and the certificates of a node for its own ports and those of its cluster.
+
+    If the node is on this machine, also connect to it where it listens.
+    """
+    if has_run_here(settings):
+        redirect(own_redirects(settings))
+    others = (*settings.seeds, *known_members(settings))
     own = (settings.local_ip, settings.local_meta_port)
-    meta_ports = [own, *((seed.ip, seed.meta_port) for seed in settings.seeds), *other_meta_ports]
+    meta_ports = [own, *((node.ip, node.meta_port) for node in others), *other_meta_ports]
     if settings.cluster_secret:  # otherwise, the environment may have it
         remember_secret(meta_ports, settings.cluster_secret)
     signed = _certificates(settings.tls_ca, settings.tls_cert, settings.tls_key)

@@ -1,7 +1,6 @@
 """Starts and stops the HTTP server of a gateway process."""
 
 import logging
-import socket
 
 import structlog
 import uvicorn
@@ -12,6 +11,7 @@ from iotdb_cluster.gateway.app import application
 from iotdb_cluster.gateway.connections import limited_protocol, with_tls
 from iotdb_cluster.gateway.requests import Gateway
 from iotdb_cluster.gateway.settings import GatewaySettings
+from iotdb_cluster.network.listening_socket import bound_socket
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.types.identity import address_text
 
@@ -44,15 +44,13 @@ class GatewayProcess:
             timeout_keep_alive=KEEP_ALIVE_S,
             timeout_graceful_shutdown=settings.stop_timeout_s,
         )
-        family = socket.AF_INET6 if ":" in settings.host else socket.AF_INET
         try:
+            self._listener = bound_socket((settings.host, settings.port))
             # Clients that connect before `run` wait in the backlog instead of getting an error.
-            self._listener = socket.create_server(
-                (settings.host, settings.port), family=family, backlog=BACKLOG, dualstack_ipv6=family == socket.AF_INET6
-            )
+            self._listener.listen(BACKLOG)
         except OSError as error:
             address = address_text((settings.host, settings.port))
-            raise StartRefused(f"cannot listen on {address}: {str(error.strerror).partition(' (')[0]}") from error
+            raise StartRefused(f"cannot listen on {address}: {error.strerror}") from error
         self._server = uvicorn.Server(config)
         host, port = self._listener.getsockname()[:2]
         self.address = f"{'https' if settings.tls else 'http'}://{address_text((host, port))}"

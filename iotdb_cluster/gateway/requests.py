@@ -26,6 +26,7 @@ from iotdb_cluster.gateway.browsers import RESPONSE_HEADERS, Browser, Sender, br
 from iotdb_cluster.gateway.login_queue import LoginQueue
 from iotdb_cluster.gateway.sessions import Account, PooledSession, Sessions
 from iotdb_cluster.gateway.settings import GatewaySettings
+from iotdb_cluster.types.identity import caller_ip
 from iotdb_cluster.types.refused_writes import is_listed
 from iotdb_cluster.types.report import SECONDS
 
@@ -145,7 +146,7 @@ class Call:
     @property
     def client(self) -> str:
         """The address of the connection. Headers do not count, because a client can write anything there."""
-        return self.request.client.host if self.request.client else ""
+        return caller_ip(self.request.client.host) if self.request.client else ""
 
 
 Handler = Callable[[Call], Response]

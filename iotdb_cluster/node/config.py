@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import Fault, StartRefused
+from iotdb_cluster.network.local_node import known_members
 from iotdb_cluster.node.config_formats import settings_in
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
 from iotdb_cluster.types.identity import address_text
@@ -110,7 +111,8 @@ def check_address(settings: Settings) -> None:
     """
     if settings.is_loopback_only or settings.bind_address != settings.local_ip:
         return
-    if (address := _loopback_of(settings.local_ip)) and not all(_loopback_of(seed.ip) for seed in settings.seeds):
+    address = _loopback_of(settings.local_ip)
+    if address and not all(_loopback_of(member.ip) for member in known_members(settings)):
         raise Fault(
             f"local_ip = {settings.local_ip}: this machine takes the name for {address}, where other machines cannot "
             "connect: correct /etc/hosts, or set bind_address to the address of this machine or to 0.0.0.0"
@@ -157,8 +159,8 @@ def client_addresses(settings: Settings) -> list[str]:
     """The client ports for the programs beside a node: its own, and then those of the other nodes."""
     own = address_text((settings.local_ip, settings.local_client_port))
     # The other machines usually have the same client port.
-    seeds = [address_text((seed.ip, settings.local_client_port)) for seed in settings.seeds]
-    others = [node.strip() for node in settings.http_nodes.split(",")] if settings.http_nodes else seeds
+    members = [address_text((member.ip, settings.local_client_port)) for member in known_members(settings)]
+    others = [node.strip() for node in settings.http_nodes.split(",")] if settings.http_nodes else members
     return list(dict.fromkeys([own, *others]))
 
 

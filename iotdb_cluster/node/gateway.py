@@ -3,14 +3,16 @@
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import structlog
 
+from iotdb_cluster.network.local_node import redirect_variables
 from iotdb_cluster.node.config import client_addresses
 from iotdb_cluster.node.supervisor import Launch, Supervisor
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.child_environment import TLS_VARIABLES
-from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.identity import address_text, host_to_reach
 
 log = structlog.get_logger()
 
@@ -29,14 +31,22 @@ class GatewaySupervisor(Supervisor):
     def _next_launch(self) -> Launch | None:
         if not self._settings.http_port:
             return None
+        arguments = command(self._settings, has_pg_port=self.has_pg_port)
         # Like any client, the gateway takes from the environment the certificates that its flags do not name.
-        return Launch(command(self._settings, has_pg_port=self.has_pg_port), inherited_names=TLS_VARIABLES)
+        return Launch(arguments, redirect_variables(self._settings), inherited_names=TLS_VARIABLES)
 
     def _on_serving(self, line: str) -> None:
         log.info("gateway_serves", address=line)
         on_address, self._on_address = self._on_address, None
         if on_address is not None:
-            on_address(line)
+            on_address(self._for_browsers(line))
+
+    def _for_browsers(self, url: str) -> str:
+        """A browser cannot open the address that stands for all interfaces."""
+        settings = self._settings
+        if host_to_reach(settings.http_bind_address) == settings.http_bind_address:
+            return url
+        return f"{urlsplit(url).scheme}://{address_text((settings.local_ip, settings.http_port))}"
 
     def _on_exit(self, status: int, *, has_served: bool) -> None:
         log.warning("gateway_ended", exit_status=status, port=self._settings.http_port, log=str(self._log_path))
@@ -48,7 +58,7 @@ def command(settings: Settings, *, has_pg_port: bool = False) -> list[str]:
     for node in client_addresses(settings):
         arguments += ["--node", node]
     if has_pg_port:
-        arguments += ["--pg-address", address_text((settings.pg_host, settings.pg_port))]
+        arguments += ["--pg-address", address_text((host_to_reach(settings.pg_bind_address), settings.pg_port))]
     if settings.http_tls_cert:
         arguments += ["--tls-cert", settings.http_tls_cert, "--tls-key", settings.http_tls_key]
     elif settings.client_tls != "off":

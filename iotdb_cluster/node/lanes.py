@@ -169,6 +169,8 @@ class _LaneThread:
         self._connection = connection = self._connector.connect(to, port, ends_at_ms)
         self._descriptor = connection.descriptor
         self._poll.register(self._descriptor, select.POLLIN)
+        if self._connector.now_ms() >= ends_at_ms:
+            raise Unreachable(f"connecting took all the time of the call; {to} was not called")
         return connection
 
     def _drop(self) -> None:

@@ -12,12 +12,13 @@ import structlog
 from iotdb_cluster.errors import NotAuthenticated, RemoteError, RequestError, Unreachable
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metrics import Durations
+from iotdb_cluster.network.host_names import host_name
 from iotdb_cluster.node.backoff import Backoff
 from iotdb_cluster.rpc.caller import BegunCall, ThriftClient, liveness_at
 from iotdb_cluster.rpc.handshake import MIXED_WITH_FORMAT_1, Greeting
 from iotdb_cluster.rpc.transport import Port
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.identity import Node, is_host_name
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.wire.codec import ApplicationError, Codec
 
@@ -36,6 +37,8 @@ SERVICES = {Port.META: "MetaExtension", Port.DATA: "DataExtension"}
 class PeerConnection(ThriftClient):
     peer: Introduction
     idle_since_ms = 0
+    greeting_ends_at_ms = 0
+    """The greeting has its own time, because the first look-up of a name may use up that of the call."""
 
 
 @dataclass
@@ -56,7 +59,10 @@ class Connector:
     _backoffs: dict[tuple[Node, Port], Backoff] = field(default_factory=dict)
 
     def connect(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
-        """Connect, unless it is too early for another attempt; raises `Unreachable`."""
+        """Connect, unless it is too early for another attempt; raises `Unreachable`.
+
+        This may end after `ends_at_ms`. Keep the connection for the next call then.
+        """
         if self.is_closed:
             raise Unreachable(f"this node stops; {to} was not called")
         with self._guard:
@@ -85,12 +91,13 @@ class Connector:
         Raises `Unreachable`, or `NotAuthenticated` if that node has another secret.
         """
         with self._connect(address, Port.META, ends_at_ms) as client:
-            return self._greet(client, address, Port.META, ends_at_ms)[0]
+            return self._greet(client, address, Port.META)[0]
 
     def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], ends_at_ms: int) -> Any:
         """Make one call to a meta port without introducing this node; raises `RequestError`."""
         greeting = Greeting(self.secret, None, expected=to)
         with self._connect(to.meta_address, Port.META, ends_at_ms) as client:
+            ends_at_ms = client.greeting_ends_at_ms
             _, proof = greeting.accepted(client.call("hello", (greeting.request(),), self.left_ms(ends_at_ms)))
             client.call("prove", (proof,), self.left_ms(ends_at_ms))
             return client.call(method, arguments, self.left_ms(ends_at_ms))
@@ -104,29 +111,36 @@ class Connector:
         is_alive = liveness_at(to.meta_address, SERVICES[Port.META], "checkAlive", self.tls)
         with ExitStack() as on_error:
             client = on_error.enter_context(self._connect(address, port, ends_at_ms, is_alive=is_alive))
+            if is_host_name(to.ip):
+                # The name may still have an old address, at which another node runs now.
+                on_error.callback(host_name(to.ip).note_failure, client.ip)
             try:
-                client.peer, proof = self._greet(client, address, port, ends_at_ms)
+                client.peer, proof = self._greet(client, address, port)
             except NotAuthenticated as error:
                 raise Unreachable(error.message) from error
             if (fault := self.introductions().fault_of_answer(to.identifier, client.peer)) is not None:
                 raise Unreachable(f"{client.name} is not used: {fault}")
             try:
-                client.call("prove", (proof,), self.left_ms(ends_at_ms))
+                client.call("prove", (proof,), self.left_ms(client.greeting_ends_at_ms))
             except RequestError as error:
                 raise Unreachable(f"{client.name} does not take this node's proof: {error.message}") from error
             on_error.pop_all()
         return client
 
     def _connect(self, address: tuple[str, int], port: Port, ends_at_ms: int, **more: Any) -> PeerConnection:
-        timeout_ms = min(CONNECT_TIMEOUT_MS, self.left_ms(ends_at_ms))
-        return PeerConnection(address, SERVICES[port], self.codec, connect_timeout_ms=timeout_ms, tls=self.tls, **more)
+        left_ms = self.left_ms(ends_at_ms)
+        timeout_ms = min(CONNECT_TIMEOUT_MS, left_ms)
+        client = PeerConnection(
+            address, SERVICES[port], self.codec, connect_timeout_ms=timeout_ms, tls=self.tls, **more
+        )
+        client.greeting_ends_at_ms = self.now_ms() + left_ms
+        return client
 
-    def _greet(
-        self, client: ThriftClient, address: tuple[str, int], port: Port, ends_at_ms: int
-    ) -> tuple[Introduction, bytes]:
+    def _greet(self, client: PeerConnection, address: tuple[str, int], port: Port) -> tuple[Introduction, bytes]:
+        timeout_ms = self.left_ms(client.greeting_ends_at_ms)
         greeting = Greeting(self.secret, self.introductions().own())
         try:
-            return greeting.accepted(client.call("hello", (greeting.request(),), self.left_ms(ends_at_ms)))
+            return greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
         except (Unreachable, NotAuthenticated):
             raise
         except RequestError as error:

@@ -25,6 +25,7 @@ from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.config import password_cost
 from iotdb_cluster.node.gateway import GatewaySupervisor
 from iotdb_cluster.node.interpreter import warn_without_lock
+from iotdb_cluster.node.members_file import keep_members_file
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
 from iotdb_cluster.node.peer_connection import Connector
 from iotdb_cluster.node.sql_port import SqlPortSupervisor
@@ -220,6 +221,12 @@ class NodeProcess:
             target=send_watchdog_messages,
             args=(self._node.context.runtime.call_soon, self._is_stopping),
             name="watchdog",
+            daemon=True,
+        ).start()
+        threading.Thread(
+            target=keep_members_file,
+            args=(Path(self._settings.data_dir), self._node.cluster, self._is_stopping),
+            name="members",
             daemon=True,
         ).start()
         if self._sql_port is not None:

@@ -98,6 +98,9 @@ class PeerTransport:
         if self._connector.left_ms(ends_at_ms) == 0:
             raise Unreachable(f"no time was left to call {place[0]}")
         connection = self._connector.connect(*place, ends_at_ms)
+        if self._connector.left_ms(ends_at_ms) == 0:
+            self._give_back(place, connection)
+            raise Unreachable(f"connecting took all the time of the call; {place[0]} was not called")
         return connection, connection.send(method, arguments, self._connector.left_ms(ends_at_ms))
 
     def _take_idle(self, place: Place) -> PeerConnection | None:

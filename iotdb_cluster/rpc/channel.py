@@ -1,6 +1,5 @@
 """An outgoing connection for framed messages."""
 
-import socket
 import ssl
 import time
 from collections.abc import Callable
@@ -8,6 +7,7 @@ from contextlib import ExitStack, suppress
 from typing import Self
 
 from iotdb_cluster.errors import OutcomeUnknown, TlsFailed, Unreachable
+from iotdb_cluster.network.dialer import dial
 from iotdb_cluster.rpc.patience import Patience
 from iotdb_cluster.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, LOOK_S, PlainAnswer, Stream
 from iotdb_cluster.tls import Tls, cause_of
@@ -32,7 +32,7 @@ class Channel:
     any longer.
     """
 
-    __slots__ = ("_frame_max_bytes", "_has_received", "_latest_s", "_stream", "is_alive", "name")
+    __slots__ = ("_frame_max_bytes", "_has_received", "_latest_s", "_stream", "ip", "is_alive", "name")
 
     def __init__(
         self,
@@ -63,11 +63,12 @@ class Channel:
     def _connect(self, address: tuple[str, int], connect_timeout_ms: int) -> None:
         try:
             with ExitStack() as on_error:
-                sock = on_error.enter_context(socket.create_connection(address, max(1, connect_timeout_ms) / 1000))
+                sock = on_error.enter_context(dial(address, max(1, connect_timeout_ms) / 1000))
                 # The system accepts connections for a process that is just ending. Then each of these calls may fail.
                 if sock.getsockname() == sock.getpeername():
                     # The system gave this socket the same port, so it connected to itself.
                     raise Unreachable(f"{self.name} cannot be reached: no process listens there")
+                self.ip: str = sock.getpeername()[0]
                 self._stream = Stream(sock)
                 self._stream.tune()
                 on_error.pop_all()
@@ -171,7 +172,7 @@ class Channel:
             may_ask = ask_at_s < patience.ends_at_s - ASKING_MS / 1000
             if may_ask and time.monotonic() >= ask_at_s:
                 # A name may lead to several machines, so ask the one of this connection.
-                is_alive = self.is_alive(self._stream.socket.getpeername()[0])
+                is_alive = self.is_alive(self.ip)
                 with suppress(BlockingIOError):  # the answer may have come meanwhile
                     return self._take(FIRST_READ_BYTES, AT_ONCE)
                 if not is_alive:

@@ -6,14 +6,16 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import structlog
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.errors import Fault, StartRefused
+from iotdb_cluster.errors import AddressMissing, Fault, StartRefused
 from iotdb_cluster.metrics import Metrics
+from iotdb_cluster.network.listening_socket import NOT_ON_THIS_MACHINE, bound_socket
 from iotdb_cluster.rpc.connection import Connection
 from iotdb_cluster.rpc.dialects import DialectDispatcher
 from iotdb_cluster.rpc.dispatch import Dispatcher, Service
@@ -21,7 +23,7 @@ from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.identity import address_text, caller_ip
 from iotdb_cluster.wire.codec import Codec
 
 log = structlog.get_logger()
@@ -130,7 +132,7 @@ class ThriftServer:
                 elif not self._closing:
                     log.debug("connection_lost_before_accept", service=self._service, error=str(error))
             else:
-                self._serve(Stream(sock), address_text(peer[:2]))
+                self._serve(Stream(sock), address_text((caller_ip(peer[0]), peer[1])))
 
     def _log_shortage(self, error: OSError) -> None:
         if time.monotonic() >= self._next_shortage_log_s:
@@ -184,28 +186,21 @@ class ThriftServer:
 
 def listen(address: tuple[str, int], service: str) -> socket.socket:
     """Bind a port; raises `StartRefused` or a `Fault`."""
-    host, port = address
     try:
-        family, kind, protocol, _, where = socket.getaddrinfo(
-            host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )[0]
         with ExitStack() as on_error:
-            listener = on_error.enter_context(socket.socket(family, kind, protocol))
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            _bind(listener, where, service)
+            listener = on_error.enter_context(bound_socket(address, partial(_bind, service=service)))
             listener.listen(BACKLOG)
             on_error.pop_all()
     except OSError as error:
-        raise _start_error(f"{host}:{port} ({service})", port, error) from error
+        raise _start_error(f"{address_text(address)} ({service})", address[1], error) from error
     return listener
 
 
 def _start_error(place: str, port: int, error: OSError) -> Fault | StartRefused:
     """A `Fault` if another start may help: after a power cut, the network may come up later than the node."""
     why = error.strerror or str(error)
-    if isinstance(error, socket.gaierror) or error.errno == errno.EADDRNOTAVAIL:
-        way_out = "if it does not come, correct local_ip or set bind_address"
-        return Fault(f"{place}: this machine does not have the address (yet): {why}; {way_out}")
+    if isinstance(error, socket.gaierror) or error.errno in NOT_ON_THIS_MACHINE:
+        return AddressMissing(f"{place}: this machine does not have the address (yet): {why}")
     if error.errno == errno.EADDRINUSE:
         if is_outgoing(port):
             return Fault(f"{place}: an outgoing connection of this machine has this port; {RESERVE.format(port=port)}")

@@ -4,6 +4,7 @@ import socket
 from typing import NamedTuple, Self
 
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.identity import host_to_reach
 
 
 class NodeAddress(NamedTuple):
@@ -21,6 +22,6 @@ class NodeAddress(NamedTuple):
     @classmethod
     def look_up(cls, settings: Settings) -> Self:
         """Raises `OSError`."""
-        found = socket.getaddrinfo(settings.local_ip, None, type=socket.SOCK_STREAM)
+        found = socket.getaddrinfo(host_to_reach(settings.bind_address), None, type=socket.SOCK_STREAM)
         ips = dict.fromkeys(str(address[0]) for *_, address in found)
         return cls(settings.local_ip, tuple(ips), settings.local_client_port)

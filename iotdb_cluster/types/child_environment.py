@@ -9,13 +9,16 @@ from collections.abc import Collection, Mapping
 TLS_VARIABLES = ("IOTDB_TLS", "IOTDB_CA_FILE", "IOTDB_CERT_FILE", "IOTDB_KEY_FILE")
 """The mode, and the paths of the authority, the certificate and its key, with which a client calls nodes."""
 
+CONNECT_TO_VARIABLE = "IOTDB_CONNECT_TO"
+"""Tells a client beside a node where that listens: `HOST:PORT=OTHER_HOST`, separated by commas."""
+
 _USER = ("HOME", "LOGNAME", "PATH", "USER")
 _LOCALE = ("GCONV_PATH", "ICU_DATA", "LANG", "LANGUAGE", "LC_*", "LOCALE_ARCHIVE", "LOCPATH", "TZ", "TZDIR")
 _TEMPORARY_FILES = ("SQLITE_TMPDIR", "TEMP", "TMP", "TMPDIR")
 _PYTHON = ("CONDA_PREFIX", "GUIX_PYTHONPATH", "NIX_PYTHON*", "PYTHON*", "VIRTUAL_ENV", "__PYVENV_LAUNCHER__")
 _SHARED_LIBRARIES = ("DYLD_*", "GLIBC_TUNABLES", "LD_*", "NIX_LD*")
 _CERTIFICATES = ("NIX_SSL_CERT_FILE", "OPENSSL_*", "SSL_CERT_DIR", "SSL_CERT_FILE")
-_HOST_NAMES = ("HOSTALIASES", "LOCALDOMAIN", "RES_OPTIONS")
+_HOST_NAMES = ("HOSTALIASES", "LOCALDOMAIN", "RES_OPTIONS", CONNECT_TO_VARIABLE)
 _MEMORY_AND_THREADS = ("ARROW_*", "JE_*", "MALLOC_*", "MIMALLOC_*", "MKL_*", "NPY_*", "NUMPY_*", "OMP_*", "OPENBLAS_*")
 
 INHERITED = (

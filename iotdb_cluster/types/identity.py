@@ -1,5 +1,6 @@
 """Nodes, groups, terms and log positions."""
 
+import ipaddress
 from dataclasses import dataclass
 from typing import NamedTuple, NewType
 
@@ -58,6 +59,26 @@ def address_text(address: tuple[str, int]) -> str:
 def host_of(text: str) -> str:
     """The host in an `address_text`."""
     return text.rpartition(":")[0].strip("[]")
+
+
+def is_host_name(host: str) -> bool:
+    """False for an IP address."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return True
+    return False
+
+
+def host_to_reach(bind_address: str) -> str:
+    """Where a program on the same machine reaches a port. One on `::` takes IPv4, too; `::1` may be missing."""
+    listens_everywhere = not is_host_name(bind_address) and ipaddress.ip_address(bind_address).is_unspecified
+    return "127.0.0.1" if listens_everywhere else bind_address
+
+
+def caller_ip(ip: str) -> str:
+    """A port on `::` sees an IPv4 caller as `::ffff:10.0.0.1`. Logs and limits need the same text on every port."""
+    return ip.removeprefix("::ffff:") if "." in ip else ip
 
 
 @dataclass(frozen=True, slots=True)

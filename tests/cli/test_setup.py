@@ -50,7 +50,7 @@ def test_several_hosts_share_a_secret_and_a_password(tmp_path):
     loaded = [load(tmp_path / host / "conf") for host in hosts]
     nodes = [each.settings for each in loaded]
     assert hosts == [each.local_ip for each in nodes]
-    assert ["10.0.0.1", "0.0.0.0", "fd00::3", "10.0.0.4"] == [each.http_bind_address for each in nodes]
+    assert ["10.0.0.1", "::", "fd00::3", "10.0.0.4"] == [each.http_bind_address for each in nodes]
     assert [each.http_bind_address for each in nodes] == [each.pg_bind_address for each in nodes]
     ((seeds, replicas, _, password),) = {(e.seeds, e.replica_num, e.cluster_secret, e.password) for e in nodes}
     assert (set(hosts), 3) == ({seed.ip for seed in seeds}, replicas)

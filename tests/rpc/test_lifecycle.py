@@ -110,9 +110,7 @@ def test_a_port_that_a_connection_keeps_is_refused_after_a_while(monkeypatch: py
 
 @pytest.mark.parametrize("host", ["192.0.2.1", "no-such-host.invalid"])
 def test_an_address_that_is_missing_may_come_later(host: str) -> None:
-    with pytest.raises(
-        Fault, match=f"{re.escape(host)}:1234 .*: this machine does not have the address .yet.: .*local_ip"
-    ):
+    with pytest.raises(Fault, match=f"{re.escape(host)}:1234 .*: this machine does not have the address .yet."):
         server_at((host, 1234))
 
 

@@ -8,7 +8,6 @@ import errno
 import fcntl
 import json
 import os
-import socket
 import subprocess
 import sys
 import time
@@ -24,8 +23,11 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
 from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
+from iotdb_cluster.network.dialer import redirect
+from iotdb_cluster.network.listening_socket import bound_socket
+from iotdb_cluster.network.local_node import known_members, members_text, own_redirects
 from iotdb_cluster.node.config import load, sql_port_notice
-from iotdb_cluster.settings import SeedNode, Settings, seed_nodes_text
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import make_directories, sync_directory
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report
@@ -59,6 +61,7 @@ class BackgroundNode:
         _check_owner(self.directory)
         self.address: Address = (self.settings.local_ip, self.settings.local_meta_port)
         remember_configuration(self.settings)
+        redirect(own_redirects(self.settings))  # This node runs on this machine, even if it has never done so before.
         self._say = say
         self._read_from: dict[Path, int] = {}
 
@@ -127,10 +130,8 @@ class BackgroundNode:
         """The gateway starts after the node, and a script does not wait for it. But this failure is known before."""
         if not self.settings.http_port:
             return False
-        host = self.settings.http_bind_address
-        family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
-            socket.create_server((host, self.settings.http_port), family=family).close()
+            bound_socket((self.settings.http_bind_address, self.settings.http_port)).close()
         except OSError as error:
             return error.errno == errno.EADDRINUSE
         return False
@@ -176,8 +177,9 @@ class BackgroundNode:
         )
 
     def _possible_members(self) -> Generator[Address, None, None]:
-        """The seed nodes, then the nodes that call this address. The first node of a cluster has no other seed node."""
-        yield from ((seed.ip, seed.meta_port) for seed in self.settings.seeds)
+        """The seed nodes, the members that this node knew, and then the nodes that call this address."""
+        named = (*self.settings.seeds, *known_members(self.settings))
+        yield from dict.fromkeys((node.ip, node.meta_port) for node in named)
         if not self.is_running:
             # The server and its logging take long to import, and the scripts that only start a node need neither.
             from iotdb_cluster.cli.local.calling_members import calling_members
@@ -203,8 +205,7 @@ class BackgroundNode:
         """Start the node, unless it runs. It joins `cluster`, or else the cluster of its seed nodes."""
         options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}"]
         if cluster is not None:
-            seeds = {node.meta_address: SeedNode(node.ip, node.meta_port, node.data_port) for node in cluster.members}
-            options += ["--seed-nodes", seed_nodes_text(seeds.values())]
+            options += ["--seed-nodes", members_text(cluster.members)]
         process = None if self.is_running else self._run(*options)
 
         def check_runs() -> None:

@@ -10,13 +10,14 @@ from pathlib import Path
 
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.network.local_node import redirect_variables
 from iotdb_cluster.node.config import client_addresses, files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import write_file
 
 
 def client_variables(settings: Settings) -> dict[str, str]:
-    variables = {"IOTDB_NODE": ",".join(client_addresses(settings))}
+    variables = {"IOTDB_NODE": ",".join(client_addresses(settings))} | redirect_variables(settings)
     if settings.client_tls != "off":
         variables |= {"IOTDB_TLS": settings.client_tls, "IOTDB_CA_FILE": settings.tls_ca}
     return variables

@@ -2,7 +2,6 @@
 
 import os
 import pwd
-import socket
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,6 +14,7 @@ from iotdb_cluster.cli.local.systemd_units import (
     unit_text,
 )
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.network.listening_socket import bound_socket
 from iotdb_cluster.node.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import make_directories, sync_directory, write_file
@@ -110,9 +110,7 @@ def _make_public_directory(directory: Path) -> None:
 
 def can_listen_on(host: str) -> bool:
     try:
-        family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
-        with socket.socket(family, kind) as probe:
-            probe.bind(address)
+        bound_socket((host, 0)).close()
     except OSError:
         return False
     return True

@@ -27,6 +27,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
 from iotdb_cluster.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.logstore.identity import IDENTITY_FILE
+from iotdb_cluster.network.local_node import known_members
 from iotdb_cluster.node.config import Configuration, load
 from iotdb_cluster.node.config_text import with_settings
 from iotdb_cluster.settings import SeedNode, Settings, host_fault, is_loopback, new_secret, seed_nodes_text
@@ -190,7 +191,9 @@ class _Growth:
 
     def settings_of(self, host: str, changes: Mapping[str, str], *, systemd: bool) -> dict[str, Any]:
         settings = self._settings
-        members = [SeedNode(node.ip, node.meta_port, node.data_port) for node in self.members] or settings.seeds
+        members = [SeedNode(node.ip, node.meta_port, node.data_port) for node in self.members] or known_members(
+            settings
+        )
         added = [SeedNode(each, settings.local_meta_port, settings.local_data_port) for each in self.hosts]
         values = {name: value for name, value in self.existing.chosen.items() if name not in OF_ONE_MACHINE}
         values |= address_settings(host, self.zones[host]) | directory_settings(systemd=systemd)

@@ -1,6 +1,5 @@
 """Writes the configuration of a new node or cluster: `iotdb-cluster init`."""
 
-import ipaddress
 import secrets
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,7 +15,7 @@ from iotdb_cluster.node.config import YAML_NAME, files_in
 from iotdb_cluster.node.config_text import as_yaml
 from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_text
 from iotdb_cluster.system.new_files import write_file
-from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.identity import address_text, is_host_name
 from iotdb_cluster.types.zones import zone_fault, zone_of
 
 if TYPE_CHECKING:
@@ -139,10 +138,8 @@ def address_settings(host: str, zone: str) -> dict[str, Any]:
 
 
 def _listening_settings(host: str) -> dict[str, Any]:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        # A machine may resolve its own name to loopback, and its address may change.
-        listens_on = host if host == "localhost" else "0.0.0.0"
+    if is_host_name(host):
+        # A machine may resolve its own name to loopback. Its addresses may change, and may be of either family.
+        listens_on = host if host == "localhost" else "::"
         return {"local_ip": host} | dict.fromkeys(("bind_address", "http_bind_address", "pg_bind_address"), listens_on)
     return {"local_ip": host, "http_bind_address": host, "pg_bind_address": host}

@@ -9,6 +9,7 @@ from iotdb_cluster.client.cluster_secrets import remember_members, secret_for, t
 from iotdb_cluster.client.failover import Address, Failover
 from iotdb_cluster.errors import (
     ClusterError,
+    LookUpFailed,
     NotAuthenticated,
     OutcomeUnknown,
     RemoteError,
@@ -150,10 +151,10 @@ def ask_current_report(address: Address, *, timeout_ms: int = 30_000) -> Report:
 
 
 def refusal_at(address: Address, *, timeout_ms: int = 1_000) -> str | None:
-    """Why TLS keeps this process from a meta port; None if it does not."""
+    """Why TLS or a failed look-up keeps this process from a meta port; None if neither does."""
     try:
         MetaClient(address, timeout_ms=timeout_ms).close()
-    except TlsFailed as error:
+    except (TlsFailed, LookUpFailed) as error:
         return error.message
     except RequestError as error:
         if isinstance(error, RemoteError) and error.code == StatusCode.NO_PERMISSION_ERROR:

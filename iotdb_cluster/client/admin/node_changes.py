@@ -63,7 +63,7 @@ class _Watch:
 
 @dataclass
 class Removal(_Watch):
-    """The removal of the node at `target` (ip and meta port). The nodes at `asked` are called one after the other.
+    """The removal of the node at `target` (ip and meta port). One of the nodes at `asked` must name the members.
 
     `identifier` chooses between a dead node and a new one with the same address.
     """
@@ -84,6 +84,9 @@ class Removal(_Watch):
             self._tell(f"not removed: no node of a running cluster responds at {asked}")
             return RemovalResult.REFUSED
         members = report.members
+        # The given nodes may be no members any more, or only the one that is about to exit.
+        staying = [node.meta_address for node in members if node.meta_address != self.target]
+        self.asked = list(dict.fromkeys([*self.asked, *staying]))
         at_target = frozenset(node.identifier for node in members if node.meta_address == self.target)
         known = at_target if self.identifier is None else at_target & {self.identifier}
         refusal = self._ask(ends_at_s, members, is_known=bool(known))
@@ -268,7 +271,9 @@ def start_progress(report: Report | None) -> StartProgress:
         return StartProgress(f"it waits for {names}, for a few seconds or for start_wait_s", is_up=True)
     if any(group.leader is None for group in report.groups):
         return StartProgress("no majority of its cluster runs yet: start the other nodes, too", is_up=True)
-    return StartProgress(f"it serves clients at {report.node.ip}:{report.client_port}", is_up=True, is_settled=True)
+    return StartProgress(
+        f"it serves clients at {address_text((report.node.ip, report.client_port))}", is_up=True, is_settled=True
+    )
 
 
 @dataclass

@@ -1,6 +1,5 @@
 """The gateway's client for the PostgreSQL port. It runs one statement, and gets the result in Arrow's format."""
 
-import socket
 import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -11,6 +10,8 @@ from typing import Self
 import pyarrow as pa
 
 from iotdb_cluster.client.failover import Address
+from iotdb_cluster.errors import LookUpFailed
+from iotdb_cluster.network.dialer import dial
 from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import BOOL, INT4, INT8, NUMERIC
@@ -54,7 +55,7 @@ class ArrowClient:
         self._address = address
         self._is_abandoned = is_abandoned
         with self._as_pg_errors():
-            stream = Stream(socket.create_connection(address, LOGIN_TIMEOUT_S))
+            stream = Stream(dial(address, LOGIN_TIMEOUT_S))
             stream.tune()
         self._channel = Channel(stream, LOGIN_TIMEOUT_S)
 
@@ -139,6 +140,8 @@ class ArrowClient:
     def _as_pg_errors(self) -> Iterator[None]:
         try:
             yield
+        except LookUpFailed as error:
+            raise PgError(SqlState.CONNECTION_FAILURE, error.message) from error
         except OSError as error:
             text = f"the PostgreSQL port {address_text(self._address)} has failed: {cause_of(error)}"
             raise PgError(SqlState.CONNECTION_FAILURE, text) from error

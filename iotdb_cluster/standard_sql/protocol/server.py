@@ -30,6 +30,7 @@ from iotdb_cluster.standard_sql.protocol.requests import RequestLoop
 from iotdb_cluster.standard_sql.protocol.session import SqlSession
 from iotdb_cluster.standard_sql.protocol.startup import CancelRequest, LoginRequest, receive_startup
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.identity import caller_ip
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.sql_process import ARROW_OPTION, SPILL_DIRECTORY
 
@@ -90,7 +91,7 @@ class SqlServer:
                 continue
             if len(self._streams) < self._settings.pg_connection_max_count + SPARE_THREADS:
                 self._streams.add(stream := Stream(connection))
-                threading.Thread(target=self._serve, args=(stream, peer[0]), daemon=True).start()
+                threading.Thread(target=self._serve, args=(stream, caller_ip(peer[0])), daemon=True).start()
             else:
                 connection.close()
 

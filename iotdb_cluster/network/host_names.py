@@ -1,0 +1,127 @@
+"""Looks up host names, and remembers their addresses (docs/internals/wire/cluster.md, "Names and addresses").
+
+The system's resolver has no cache and takes no timeout. With one dead name server of two, each look-up needs five
+seconds, which is more than most calls have. So look-ups run in threads of their own, and callers use the last result.
+"""
+
+import os
+import socket
+import threading
+import time
+from functools import lru_cache
+
+from iotdb_cluster.errors import LookUpFailed
+
+FRESH_S = 1.0
+"""A result is used for this long without a new look-up."""
+
+REFRESH_WAIT_S = 0.1
+"""A caller waits this long for a new result before it uses the old one. A healthy name server is faster."""
+
+SLOW_S = 2.0
+"""A look-up that takes this long is reported."""
+
+WATCH_S = 10.0
+"""Reports renew a result that is older than this, because a node with open connections looks nothing up."""
+
+NAMES_MAX_COUNT = 1_024
+
+
+class HostName:
+    """The addresses of one name. Thread-safe; at most one look-up runs at a time."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._guard = threading.Lock()
+        self._look_up: threading.Thread | None = None
+        self._begun_at_s = 0.0
+        self._ended_at_s: float | None = None
+        self._took_s = 0.0
+        self._error: str | None = None
+        self._ips: tuple[str, ...] = ()
+        """The last good result. Any error keeps it, because some systems call a name unknown if no server responds."""
+        self._failed_at_s: dict[str, float] = {}
+        """Those of `_ips` that did not lead to the wanted server at their last attempt."""
+
+    def addresses(self, timeout_s: float) -> list[str]:
+        """The addresses in the order in which to try them; raises `LookUpFailed`.
+
+        The first look-up of a name may outlast `timeout_s`. Otherwise a command could never use a slow name server.
+        """
+        look_up = self._refresh(FRESH_S)
+        if self._ended_at_s is None:
+            look_up.join()
+        elif not self._ips:
+            look_up.join(timeout_s)
+        elif self._took_s < REFRESH_WAIT_S:
+            look_up.join(max(0.0, self._begun_at_s + REFRESH_WAIT_S - time.monotonic()))
+        with self._guard:
+            if not self._ips:
+                raise LookUpFailed(f"{self.trouble}: check the name, and the name servers of this machine")
+            return sorted(self._ips, key=lambda ip: self._failed_at_s.get(ip, 0.0))
+
+    def note_failure(self, ip: str) -> None:
+        """Try the other addresses first from now on."""
+        with self._guard:
+            self._failed_at_s[ip] = time.monotonic()
+
+    def note_success(self, ip: str) -> None:
+        with self._guard:
+            self._failed_at_s.pop(ip, None)
+
+    @property
+    def trouble(self) -> str | None:
+        """Describe the last look-up if it has failed or was slow."""
+        if self._error is not None:
+            fallback = ", so its last known address is used" if self._ips else ""
+            return f"the look-up of {self._name} has failed ({self._error}){fallback}"
+        if self._took_s >= SLOW_S:
+            return f"the look-up of {self._name} took {self._took_s:.0f} s"
+        if self._ended_at_s is None and time.monotonic() - self._begun_at_s >= SLOW_S:
+            return f"the look-up of {self._name} has got no response yet"
+        return None
+
+    def watch(self) -> str | None:
+        """Return `trouble` without waiting, and keep it current for the next call."""
+        self._refresh(WATCH_S)
+        return self.trouble
+
+    def _refresh(self, older_than_s: float) -> threading.Thread:
+        """Begin a look-up if one is due. Returns the thread of the latest one."""
+        with self._guard:
+            is_fresh = self._ended_at_s is not None and time.monotonic() - self._ended_at_s < older_than_s
+            if self._look_up is None or not (is_fresh or self._look_up.is_alive()):
+                self._begun_at_s = time.monotonic()
+                self._look_up = threading.Thread(target=self._ask_resolver, name="look_up", daemon=True)
+                self._look_up.start()
+            return self._look_up
+
+    def _ask_resolver(self) -> None:
+        try:
+            results = socket.getaddrinfo(self._name, None, type=socket.SOCK_STREAM)
+        except OSError as error:
+            self._store(self._ips, error.strerror or str(error))
+        except ValueError:
+            self._store(self._ips, "it is no valid host name")
+        else:
+            # This asks no server. Unlike `address[0]`, its result names the interface of a link-local address.
+            ips = (socket.getnameinfo(address, _NUMERIC)[0] for *_, address in results)
+            self._store(tuple(dict.fromkeys(ips)), None)
+
+    def _store(self, ips: tuple[str, ...], error: str | None) -> None:
+        with self._guard:
+            self._ips = ips
+            self._error = error
+            self._failed_at_s = {ip: at_s for ip, at_s in self._failed_at_s.items() if ip in ips}
+            self._ended_at_s = time.monotonic()
+            self._took_s = self._ended_at_s - self._begun_at_s
+
+
+_NUMERIC = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
+
+host_name = lru_cache(NAMES_MAX_COUNT)(HostName)
+"""The `HostName` that all connections of this process share."""
+
+# A forked child has none of the threads, so a lock could stay taken for ever. Windows cannot fork.
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=host_name.cache_clear)
