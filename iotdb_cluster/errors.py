@@ -10,6 +10,9 @@ from enum import IntEnum
 WARNING = "warning: "
 """Begins the message of a status that reports success, if the user should see it."""
 
+OVERLOADED = "the node is overloaded: "
+"""Begins the message of `Overloaded`. Clients recognize that error by it, so it never changes."""
+
 
 class StatusCode(IntEnum):
     """Codes of `TSStatusType.code` in the mirrored interface."""
@@ -256,6 +259,17 @@ class Busy(RequestError):
     """A limit is reached. The call had no effect and may be repeated."""
 
     code = StatusCode.NO_LEADER
+
+
+class Overloaded(Busy, NoLeader):
+    """The request has waited in vain behind other work. Programs that catch `NoLeader` to try again catch this, too.
+
+    The statuses of IoTDB's interface have no field for a kind, so the message begins with `OVERLOADED`.
+    """
+
+    @classmethod
+    def because(cls, cause: str) -> "Overloaded":
+        return cls(f"{OVERLOADED}{cause}. The request had no effect: try again, or send less at a time")
 
 
 class FileDamaged(RequestError):

@@ -247,6 +247,12 @@ class Settings:
         20_000, "Maximum time to wait for the response of another node.", TIME_MS
     )
     frame_max_mb: int = NETWORK.setting(64, "Maximum size of a message.", _between(1, 1024))
+    request_memory_limit_mb: int = NETWORK.setting(
+        128,
+        "Maximum size of the large requests of clients that are in progress, besides one of any size. Further ones "
+        "wait. The default is lower with less than 8 GB of memory.",
+        SIZE_MB,
+    )
     element_max_count: int = NETWORK.setting(
         1_000_000, "Maximum number of elements in all lists, maps and structs of one message.", COUNT
     )
@@ -281,6 +287,9 @@ class Settings:
     query_timeout_ms: int = CLIENTS.setting(60_000, "Maximum time for a statement, or for fetching more rows.", TIME_MS)
     query_memory_limit_mb: int = CLIENTS.setting(
         256, "A query that needs more memory fails. The default is lower with less than 4 GB of memory.", SIZE_MB
+    )
+    query_running_max_count: int = CLIENTS.setting(
+        4, "Maximum number of heavy statements that run at the same time. Further ones wait.", _between(1, 1_000)
     )
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
     session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)

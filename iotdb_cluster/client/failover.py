@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Generic, Protocol, TypeVar
 
 from iotdb_cluster.client.statuses import had_no_effect, is_over_time_limit, typed
-from iotdb_cluster.errors import OutcomeUnknown, RemoteError, RequestError, StatusCode, Unreachable
+from iotdb_cluster.errors import OutcomeUnknown, Overloaded, RemoteError, RequestError, StatusCode, Unreachable
 
 FIRST_PAUSE_S = 0.02
 LONGEST_PAUSE_S = 0.5
@@ -22,6 +22,15 @@ FIRST_CONTACT_S = 2.5
 
 SLOW_S = 2.5
 """If a patient call loses its answer after this time, the node may be busy with it rather than dead."""
+
+OVERLOAD_WAIT_SHARE = 0.2
+"""An overloaded node lets a call wait for this part of the timeout. That leaves time to ask three nodes."""
+
+OVERLOAD_MARGIN = 2.5
+"""After a refusal for overload, the next attempt may wait as long. It needs so many times that wait to be left.
+
+Otherwise it would probably time out, and the caller would not learn that the call had no effect.
+"""
 
 EARLY_S = 0.01
 """Timeouts are rounded down, so an attempt may time out this much before the deadline."""
@@ -149,7 +158,8 @@ class Failover(Generic[C]):
                     raise
                 if not may_repeat or self.address in slow_at or is_given_up():
                     raise
-                if self._now_s() + pause_s >= ends_at_s:
+                needed_s = OVERLOAD_MARGIN * (self._now_s() - asked_at_s) if isinstance(error, Overloaded) else 0.0
+                if self._now_s() + pause_s + needed_s >= ends_at_s:
                     if failures > 1 and self._has_met_one:
                         cause.message += f" (attempt {failures} in {self._now_s() - begun_s:.1f} s)"
                     raise cause from cause.__cause__
@@ -184,6 +194,8 @@ class Failover(Generic[C]):
 
     def _choose_next(self, error: RequestError) -> None:
         """Choose the node for the next attempt: the same one after a lost login, the next one if it cannot serve."""
+        if isinstance(error, Overloaded) and len(self._addresses) == 1:
+            return  # A new login would add to the load, and end the open queries of the session.
         if error.code == StatusCode.NOT_LOGIN_ERROR:
             self.close()
         elif isinstance(error, OutcomeUnknown | Unreachable) or had_no_effect(error):

@@ -6,13 +6,13 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, TypeVar
 
-from iotdb_cluster.client.failover import Address, Failover
+from iotdb_cluster.client.failover import OVERLOAD_WAIT_SHARE, Address, Failover
 from iotdb_cluster.client.routes import RouteFinder, Routes
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, SqlDialect
+from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, WAIT_MAX, SqlDialect
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -196,6 +196,7 @@ class Logins:
                 password=account.password,
                 configuration={
                     SQL: account.dialect.on_wire if account.dialect else NOT_CHOSEN,
+                    WAIT_MAX: f"{self._timeout_ms * OVERLOAD_WAIT_SHARE:.0f}",
                     **account.configuration,
                 },
             )

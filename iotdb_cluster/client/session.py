@@ -50,7 +50,7 @@ READING = frozenset({"SELECT", "SHOW", "COUNT", "LIST", "EXPLAIN"})
 
 _SESSION_SETTINGS = frozenset({("SET", "TIME_ZONE"), ("SET", "CONSISTENCY")})
 
-_MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
+MAY_WRITE = re.compile(r"\bINTO\b", re.IGNORECASE)
 """A query with this word may be a SELECT INTO. No other query changes anything."""
 
 _FIRST_WORDS = re.compile(r"(?:\s++|--[^\n]*+|/\*.*?\*/)*+(\w*)\s*(\w*)", re.DOTALL)
@@ -414,7 +414,7 @@ class Session:
 
     def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
         """Run a query. Its rows arrive in pages of `fetch_size`. Raises `StatusError`."""
-        repeatable = _MAY_WRITE.search(sql) is None
+        repeatable = MAY_WRITE.search(sql) is None
         ask = partial(self._start, sql, fetch_size, is_query=True, repeatable=repeatable)
         return Result(sql, fetch_size, ask, self._zone, repeatable=repeatable)
 

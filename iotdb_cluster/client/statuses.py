@@ -3,12 +3,14 @@
 from typing import Any
 
 from iotdb_cluster.errors import (
+    OVERLOADED,
     ChangeRunning,
     DiskNearlyFull,
     ErrorKind,
     NoLeader,
     NotReady,
     OutcomeUnknown,
+    Overloaded,
     ReadOnly,
     RemoteError,
     RequestError,
@@ -40,11 +42,17 @@ _TRANSIENT = _NO_EFFECT | {
 }
 
 
+def _class_of(number: int, message: str) -> type[RequestError] | None:
+    if number == Overloaded.code and message.startswith(OVERLOADED):
+        return Overloaded
+    return _KINDS.get(number)
+
+
 def error_of(number: int, message: str) -> RequestError | None:
     """The error that a status code stands for; None for success."""
     if number == StatusCode.SUCCESS_STATUS:
         return None
-    kind = _KINDS.get(number)
+    kind = _class_of(number, message)
     return StatusError(message, number) if kind is None else kind(message)
 
 
@@ -75,7 +83,7 @@ def check_tablet(answer: Any) -> None:
 
 def typed(error: RemoteError) -> RequestError:
     """The error for the code of an application exception; the exception itself if its code is unknown."""
-    kind = _KINDS.get(error.code)
+    kind = _class_of(error.code, error.message)
     return error if kind is None else kind(error.message)
 
 

@@ -172,6 +172,7 @@ MEANINGS = {
     "log_sync_seconds": "Duration of the syncs of the Raft log. Every write waits for one on a majority.",
     "call_seconds": "Duration of requests to the node.",
     "calls_refused_total": "Requests that failed, by status code.",
+    "requests_waiting": "Large requests and heavy statements that wait for their turn.",
     "peer_round_trip_seconds": "Time until another node responds to a heartbeat.",
     "backup_age_seconds": "Time since the last backup of the running cluster. Missing before the first one.",
     "continuous_query_lag_seconds": "Time since the end of the first due window that was not computed yet.",

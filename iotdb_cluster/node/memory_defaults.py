@@ -14,6 +14,7 @@ def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
     query_mb = memory.share_mb(16, least_mb=64, most_mb=usual.query_memory_limit_mb)
     fitting = {
         "query_memory_limit_mb": query_mb,
+        "request_memory_limit_mb": memory.share_mb(64, least_mb=16, most_mb=usual.request_memory_limit_mb),
         "pg_memory_limit_mb": sql_mb,
         "pg_query_max_count": max(2, sql_mb // usual.query_memory_limit_mb),
     }

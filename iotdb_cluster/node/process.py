@@ -46,6 +46,7 @@ from iotdb_cluster.services.pipes import PipeService
 from iotdb_cluster.services.v2020.client import ClientService
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings, new_secret
+from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries, read_memory
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.tls import Tls
@@ -140,6 +141,11 @@ class NodeProcess:
             metrics=self._metrics,
         )
         self._node.context.large_queries = LargeQueries(read_memory)
+        self._node.context.admission = Admission(
+            budget_bytes=settings.request_memory_limit_mb * MIB,
+            place_count=settings.query_running_max_count,
+            timeout_ms=settings.query_timeout_ms,
+        )
         self._node.introductions.replaces = replaces
         self._node.failing_processes = self._failing_processes
         self._servers = self._bind(codec)
@@ -182,6 +188,7 @@ class NodeProcess:
                 dialects=dialects if is_for_clients else None,
                 metrics=self._metrics,
                 tls=self._client_tls if is_for_clients else self._peer_tls,
+                admission=node.context.admission,
             )
 
         servers: list[ThriftServer] = []

@@ -126,6 +126,7 @@ def node_report(
             *context.metrics.samples(),
             *_resources(),
             Sample("log_bytes", {}, journal.total_bytes),
+            Sample("requests_waiting", {}, context.admission.waiting_count),
             *_ages(context, state, queries),
         ),
         continuous_queries=queries,
@@ -133,6 +134,7 @@ def node_report(
         zones=dict(state.zones.names),
         successors=dict(state.zones.successors),
         failing_processes=failing_processes,
+        overload_refusals=context.admission.recent_refusal_count,
         jobs=job_reports(state, agreed_time_ns),
         pipes=pipe_reports(state, agreed_time_ns),
     )

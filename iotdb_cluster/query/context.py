@@ -7,6 +7,7 @@ from typing import Protocol
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.old_wording import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
@@ -95,6 +96,10 @@ class QueryContext:
         self.is_abandoned: Callable[[], bool] = lambda: False
         """True if the client has disconnected."""
         self._client_seen_ms = clock.now_ms()
+        self._admission: Admission | None = None
+        self._user: str | None = None
+        self.has_begun = False
+        """True once the query has sent or written rows. An overloaded node then delays it, but does not refuse it."""
         self.present: int | None = None
         """The time beyond which no value holds. None stands for the time of day at which the query is planned."""
         self.deadline = Deadline(0)
@@ -114,6 +119,17 @@ class QueryContext:
         """Set a new deadline: `query_timeout_ms` is a limit for each call, not for the whole query."""
         self.deadline = Deadline.after(self.clock, self._timeout_ms)
 
+    def take_turns(self, admission: Admission, user: str | None, *, is_heavy: bool = False) -> None:
+        """Make each call wait for a place as soon as it turns out to be heavy. `user` is None for another node."""
+        self._admission = admission
+        self._user = user
+        self._wait_if_heavy(is_known=is_heavy)
+
+    def begin_writing(self) -> None:
+        """A statement that has begun to write finishes, even if its client leaves."""
+        self.has_begun = True
+        self.is_abandoned = lambda: False
+
     def end(self, why: str) -> None:
         """Make the query fail at its next check. The first reason counts."""
         if self._ended is None:
@@ -124,7 +140,19 @@ class QueryContext:
         self._ended = self._ended or QueryKilled()
 
     def check(self) -> None:
-        """Raise `QueryEnded` or `QueryTooLong` if the query must stop."""
+        """Raise `QueryEnded`, `QueryTooLong` or `Overloaded` if the query must stop.
+
+        This may wait for other queries, so the caller must hold no lock that they need.
+        """
+        self._check_end()
+        self._wait_if_heavy()
+
+    def _wait_if_heavy(self, *, is_known: bool = False) -> None:
+        ticket = None if self._admission is None else self._admission.ticket
+        if ticket is not None and (is_known or ticket.needs_place()):
+            ticket.take_place(self._user, self.left_ms, has_begun=self.has_begun, check=self._check_end)
+
+    def _check_end(self) -> None:
         now_ms = self.clock.now_ms()
         if now_ms - self._client_seen_ms >= CLIENT_CHECK_MS:
             self._client_seen_ms = now_ms

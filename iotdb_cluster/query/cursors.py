@@ -36,6 +36,7 @@ class OpenQuery:
         self.user = user
         self.listed = listed
         self.opened_at_ms = self.last_used_ms = 0
+        self.is_beyond_limit = False
         self.answer: Answer | None = None
         """None until the query is planned, and after it was closed."""
         self._guard = threading.Lock()
@@ -115,14 +116,24 @@ class OpenQueries:
         with self._guard:
             return next(self._ids)
 
-    def add(self, query: OpenQuery) -> None:
-        """Add an open query. Raises `Busy` at the limit."""
+    def add(self, query: OpenQuery, *, is_urgent: bool = False) -> None:
+        """Add an open query. Raises `Busy` at the limit.
+
+        A query that `is_urgent` helps to end others. Each session may have one beyond the limit.
+        """
         self.expire()
         query.opened_at_ms = query.last_used_ms = self._clock.now_ms()
         with self._guard:
             if len(self._queries) < self._max_count:
                 self._queries[query.id] = query
                 return
+        if is_urgent:
+            why = "a later SHOW QUERIES has replaced it, because query_open_max_count is reached"
+            self._end_where(lambda other: other.is_beyond_limit and other.session_id == query.session_id, why)
+            query.is_beyond_limit = True
+            with self._guard:
+                self._queries[query.id] = query
+            return
         raise Busy(f"{self._max_count} queries are open, which is query_open_max_count: close one, then try again")
 
     def find(self, session_id: int, query_id: int) -> OpenQuery:

@@ -9,6 +9,7 @@ from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.replication.peers import Peers
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import Node, NodeId
@@ -51,6 +52,7 @@ class Context:
     metrics: Metrics
     hasher: Hasher
     large_queries: LargeQueries = field(default_factory=LargeQueries)
+    admission: Admission = field(default_factory=Admission)
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()

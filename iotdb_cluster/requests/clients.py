@@ -1,5 +1,6 @@
 """Logins, statements and writes: the part that all client interfaces share."""
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import cast
 
@@ -19,13 +20,15 @@ from iotdb_cluster.requests.statements.executor import Statements
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.rules import rules_at_login
 from iotdb_cluster.types.block import database_runs
-from iotdb_cluster.types.dialect import SQL, ClientProtocol
+from iotdb_cluster.types.dialect import SQL, WAIT_MAX, ClientProtocol
 from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.refused_writes import REPORTS_REFUSALS
 from iotdb_cluster.types.time_zones import normalised
 
 Address = tuple[str, int]
+
+_MILLISECONDS = re.compile("[0-9]{1,12}")
 
 
 class Clients:
@@ -63,6 +66,9 @@ class Clients:
         login = await self._logins.check(address, username or "", password or "")
         session = self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
         session.reports_refusals = REPORTS_REFUSALS in configuration
+        wait_ms = configuration.get(WAIT_MAX, "")
+        if _MILLISECONDS.fullmatch(wait_ms) and (ticket := self.node.context.admission.ticket):
+            ticket.wait_max_s = int(wait_ms) / 1000
         return session
 
     def report_refusal(self, session: Session, causes: Sequence[str], forwarded: Mapping[str, str]) -> None:

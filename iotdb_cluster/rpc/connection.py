@@ -10,9 +10,10 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.rpc.dialects import DialectDispatcher
-from iotdb_cluster.rpc.dispatch import Dispatcher
+from iotdb_cluster.rpc.dispatch import Answer, Dispatcher
 from iotdb_cluster.rpc.frames import (
     HEAD_BYTES,
+    MessageNotAdmitted,
     MessageRefused,
     Messages,
     MessageStalled,
@@ -23,6 +24,7 @@ from iotdb_cluster.rpc.handshake import Handshake
 from iotdb_cluster.rpc.other_clients import HTTP_REFUSAL, NOT_HTTP, is_http
 from iotdb_cluster.rpc.patience import Patience
 from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, Stream
+from iotdb_cluster.system.admission import Admission, Ticket
 from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.wire.limits import Limits
@@ -63,6 +65,7 @@ class Connection:
     _limits: TransportLimits
     _wire_limits: Limits
     _tls: Tls | None
+    _admission: Admission
     handshake: tuple[Handshake, Node | None] | None = None
     """Set by `hello`: the nonces, and the node that the caller claims to be."""
     is_proven: bool = False
@@ -92,6 +95,7 @@ class Connection:
 
     def serve(self, refusal: str | None = None) -> None:
         """Answer calls until either side ends the connection, or only answer the first with `refusal`. Never raises."""
+        ticket = self._admission.issue_ticket(lambda: self.closing or self.has_hung_up())
         try:
             self._stream.tune()
             ends_at_s = inf if refusal is None else time.monotonic() + self._limits.refusal_timeout_ms / 1000
@@ -102,12 +106,13 @@ class Connection:
             if is_http(first_bytes):
                 self._refuse_http()
             elif first_bytes and refusal is not None:
-                self._refuse_first_call(first_bytes, refusal)
+                self._refuse_first_call(first_bytes, refusal, ticket)
             elif first_bytes:
-                self._serve(open_messages(self._stream, first_bytes, self._limits, self._wire_limits))
+                self._serve(open_messages(self._stream, first_bytes, self._limits, self._wire_limits, ticket), ticket)
         except OSError as error:
             log.debug("connection_lost", peer=self.name, error=str(error))
         finally:
+            ticket.end_request()
             self._stream.close()
             for callback in self._on_close:
                 try:
@@ -134,33 +139,42 @@ class Connection:
             raise
         return None
 
-    def _serve(self, messages: Messages) -> None:
+    def _serve(self, messages: Messages, ticket: Ticket) -> None:
         while not self.closing:
-            try:
-                message = messages.read()
-            except MessageStalled as stalled:
-                log.info("message_refused", peer=self.name, why=stalled.message)
-                self._refuse(messages, stalled.head, f"702 NO_LEADER: {stalled.message}; the call had no effect")
-                return
-            except MessageRefused as refusal:
-                answer = self.dispatcher.refuse(refusal, self)
-            else:
-                if message is None:
-                    break
-                if self.closing:
-                    # This call arrived while the connection was closing. A socket that is shut down still returns such
-                    # data.
-                    self._refuse(messages, message, STOPPING)
-                    return
-                self._is_answering = True
-                answer = self.dispatcher.answer(message, self)
+            ticket.is_exempt = self.is_proven
+            answer = self._next_answer(messages)
+            # This comes before the answer is sent, so that a slow reader keeps nobody waiting.
+            ticket.end_request()
+            if answer is None:
+                break
             if answer.message is not None:
                 self._send(messages.prefix(answer.message), answer.message, is_last=not answer.go_on)
             if not answer.go_on:
                 return
             self._is_answering = False
+            del answer  # An idle connection must not keep megabytes alive.
         if self.closing:
             self._refuse_late_call(messages)
+
+    def _next_answer(self, messages: Messages) -> Answer | None:
+        """Read a call, and carry it out. None if the caller has ended the connection."""
+        try:
+            message = messages.read()
+        except MessageNotAdmitted as unread:
+            return self.dispatcher.refuse_unread(unread)
+        except MessageStalled as stalled:
+            log.info("message_refused", peer=self.name, why=stalled.message)
+            why = f"702 NO_LEADER: {stalled.message}; the call had no effect"
+            return Answer(self.dispatcher.refuse_connection(stalled.head, why), go_on=False)
+        except MessageRefused as refusal:
+            return self.dispatcher.refuse(refusal, self)
+        if message is None:
+            return None
+        if self.closing:
+            # This call arrived while the connection was closing. A socket that is shut down still returns such data.
+            return Answer(self.dispatcher.refuse_connection(message, STOPPING), go_on=False)
+        self._is_answering = True
+        return self.dispatcher.answer(message, self)
 
     def _refuse_late_call(self, messages: Messages) -> None:
         """Refuse a call that followed the last answer."""
@@ -173,10 +187,11 @@ class Connection:
         if message is not None:
             self._refuse(messages, message, STOPPING)
 
-    def _refuse_first_call(self, first_bytes: bytes, why: str) -> None:
+    def _refuse_first_call(self, first_bytes: bytes, why: str, ticket: Ticket) -> None:
         """Read just enough to identify the call, and refuse it."""
         limits = replace(self._limits, frame_max_bytes=HEAD_BYTES, frame_timeout_ms=self._limits.refusal_timeout_ms)
-        messages = open_messages(self._stream, first_bytes, limits, replace(self._wire_limits, frame_bytes=HEAD_BYTES))
+        wire_limits = replace(self._wire_limits, frame_bytes=HEAD_BYTES)
+        messages = open_messages(self._stream, first_bytes, limits, wire_limits, ticket)
         try:
             head = messages.read() or b""
         except MessageRefused as refusal:

@@ -38,6 +38,7 @@ class DialectDispatcher:
         self._first = dispatchers[ClientProtocol.V2020]
         # Refusals are the same in all dialects.
         self.refuse, self.refuse_connection = self._first.refuse, self._first.refuse_connection
+        self.refuse_unread = self._first.refuse_unread
 
     def answer(self, message: bytes, connection: Any) -> Answer:
         """Serve one call."""

@@ -15,7 +15,7 @@ from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import ErrorKind, Fault, RequestError, StatusCode
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import drive
-from iotdb_cluster.rpc.frames import HEAD_BYTES, MessageRefused
+from iotdb_cluster.rpc.frames import HEAD_BYTES, MessageNotAdmitted, MessageRefused
 from iotdb_cluster.rpc.other_clients import SERVICE_SEPARATOR, call_inside, unknown_method, with_protocol_advice
 from iotdb_cluster.system.large_requests import turn_of
 from iotdb_cluster.system.switch_interval import SHORT_INTERVAL
@@ -194,6 +194,17 @@ class Dispatcher:
         log.info("message_refused", peer=connection.name, why=text)
         head = self._codec.header_of(call_inside(refusal.head))
         return self._exception(head or NOBODY, ApplicationError.PROTOCOL_ERROR, text, go_on=False)
+
+    def refuse_unread(self, unread: MessageNotAdmitted) -> Answer:
+        """Answer a call of which only the beginning was kept, in the way in which its method reports errors."""
+        head = self._codec.header_of(unread.head) or NOBODY
+        method = self._service.methods.get(head.method)
+        if method is not None:
+            self._refused(head.method, unread.error)
+        if method is None or method.refused is None or head.kind is not MessageKind.CALL:
+            return self._exception(head, ApplicationError.INTERNAL_ERROR, str(unread.error), go_on=unread.is_skipped)
+        call = Call(head.method, (), head.seqid, head.protocol, False, self._service.name)
+        return Answer(self._codec.encode_reply(call, method.refused(unread.error)), unread.is_skipped)
 
     def refuse_connection(self, message: bytes, why: str) -> bytes:
         """The answer to a call on a connection that is not served. The beginning of the call is enough."""

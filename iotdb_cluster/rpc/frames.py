@@ -1,12 +1,16 @@
-"""Splits the bytes of a connection into messages, within limits of size and time."""
+"""Splits the bytes of a connection into messages, within limits of size, time and shared memory."""
 
 from dataclasses import dataclass
 from math import inf
+from time import monotonic
 
-from iotdb_cluster.errors import ClusterError, MalformedInput
+from iotdb_cluster.errors import ClusterError, MalformedInput, Overloaded
 from iotdb_cluster.rpc.patience import Patience
 from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, LARGE_READ_BYTES, Stream
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES, Ticket
+from iotdb_cluster.system.frame_budget import STEP_BYTES
+from iotdb_cluster.system.places import LOOK_S
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire.header import Protocol as ThriftProtocol
 from iotdb_cluster.wire.limits import Limits
@@ -62,12 +66,51 @@ class MessageStalled(MessageRefused):
     """The rest of a message has not come in time. That may be the fault of the link, so the caller should try again."""
 
 
+class MessageNotAdmitted(MessageRefused):
+    """The node had no room for a large message. If its rest `is_skipped`, the connection can go on."""
+
+    def __init__(self, error: Overloaded, head: bytes, *, is_skipped: bool) -> None:
+        super().__init__(error.message, head)
+        self.error = error
+        self.is_skipped = is_skipped
+
+
+class _BudgetedReceiver:
+    """Receives the rest of one large message, as far as the node's budget has room for it."""
+
+    def __init__(self, stream: Stream, ticket: Ticket, patience: Patience) -> None:
+        self._stream = stream
+        self._ticket = ticket
+        self._patience = patience
+        self._room_bytes = 0
+
+    def more(self, max_bytes: int, *, expects_all: bool = False) -> bytes:
+        """Empty if the other side ends or the time is over. Raises `Overloaded`."""
+        if self._room_bytes:
+            self._ticket.check_sender()
+        else:
+            self._room_bytes = min(max_bytes, STEP_BYTES)
+            self._ticket.begin_step(self._room_bytes)
+            self._patience.restart()
+        while not self._patience.is_over:
+            try:
+                received = self._stream.receive(self._room_bytes, monotonic() + LOOK_S, expects_all=expects_all)
+            except BlockingIOError:
+                self._ticket.check_sender()
+            else:
+                self._patience.count(len(received))
+                self._room_bytes -= len(received)
+                return received
+        return b""
+
+
 class FramedMessages:
     """Thrift's framed transport: each message follows its length, an i32."""
 
-    __slots__ = ("_buffer", "_max_bytes", "_read_bytes", "_stream", "_timeout_s")
+    __slots__ = ("_buffer", "_max_bytes", "_read_bytes", "_stream", "_ticket", "_timeout_s")
 
-    def __init__(self, stream: Stream, first_bytes: bytes, limits: TransportLimits) -> None:
+    def __init__(self, stream: Stream, first_bytes: bytes, limits: TransportLimits, ticket: Ticket) -> None:
+        self._ticket = ticket
         self._stream = stream
         self._buffer = first_bytes
         self._read_bytes = FIRST_READ_BYTES
@@ -92,7 +135,11 @@ class FramedMessages:
             return buffer[4:end]
         # Drop the length first: cutting it off later would copy the whole message.
         self._buffer = buffer[4:]
-        is_whole = self._fill(length, patience := Patience(self._timeout_s))
+        patience = Patience(self._timeout_s)
+        if length <= SMALL_REQUEST_BYTES or self._ticket.is_exempt:
+            is_whole = self._fill(length, patience)
+        else:
+            is_whole = self._fill(HEAD_BYTES, patience) and self._fill_within_budget(length, patience)
         message, self._buffer = self._buffer, b""
         if not is_whole:
             raise _incomplete(f"a frame of {length} bytes was cut off after {len(message)}", message, patience)
@@ -114,6 +161,32 @@ class FramedMessages:
         self._buffer = b"".join(parts)
         return missing <= 0
 
+    def _fill_within_budget(self, length: int, patience: Patience) -> bool:
+        """As `_fill`. Raises `MessageNotAdmitted`."""
+        receiver = _BudgetedReceiver(self._stream, self._ticket, patience)
+        parts = [self._buffer]
+        missing = length - len(self._buffer)
+        try:
+            while missing > 0 and (part := receiver.more(missing, expects_all=True)):
+                parts.append(part)
+                missing -= len(part)
+            self._ticket.end_steps()
+        except Overloaded as error:
+            head = self._buffer[:HEAD_BYTES]
+            self._buffer = b""
+            parts.clear()
+            self._ticket.end_request()
+            raise MessageNotAdmitted(error, head, is_skipped=self._skip(missing)) from None
+        self._buffer = b"".join(parts)
+        return missing <= 0
+
+    def _skip(self, missing: int) -> bool:
+        """Discard the rest of a frame. Clients read no answer before they have sent all of their call."""
+        patience = Patience(self._timeout_s)
+        while missing > 0 and (part := _more(self._stream, min(missing, SMALL_REQUEST_BYTES), patience)):
+            missing -= len(part)
+        return missing <= 0
+
     def _refusal(self, length: int) -> MessageRefused:
         """Explain an invalid length. Wait briefly for the bytes that identify the call."""
         self._fill(min(4 + length, HEAD_BYTES), Patience(HEAD_TIMEOUT_MS / 1000))
@@ -126,9 +199,12 @@ class FramedMessages:
 class PlainMessages:
     """Messages without frames. A scanner finds the end of each."""
 
-    __slots__ = ("_buffer", "_scanner", "_stream", "_timeout_s")
+    __slots__ = ("_buffer", "_scanner", "_stream", "_ticket", "_timeout_s")
 
-    def __init__(self, stream: Stream, first_bytes: bytes, limits: TransportLimits, wire_limits: Limits) -> None:
+    def __init__(
+        self, stream: Stream, first_bytes: bytes, limits: TransportLimits, wire_limits: Limits, ticket: Ticket
+    ) -> None:
+        self._ticket = ticket
         self._stream = stream
         self._buffer = bytearray(first_bytes)
         self._scanner = MessageScanner(wire_limits)
@@ -140,19 +216,33 @@ class PlainMessages:
             buffer += self._stream.receive(FIRST_READ_BYTES, begins_by_s)
         if not buffer:
             return None
+        try:
+            return self._read_begun()
+        except Overloaded as error:
+            # Only a scan of the whole message could find its end.
+            head = bytes(buffer[:HEAD_BYTES])
+            buffer.clear()
+            raise MessageNotAdmitted(error, head, is_skipped=False) from None
+
+    def _read_begun(self) -> bytes:
+        buffer = self._buffer
         patience = Patience(self._timeout_s)
+        receiver = _BudgetedReceiver(self._stream, self._ticket, patience)
         while True:
             try:
                 length = self._scanner.scan(buffer)
             except MalformedInput as error:
                 raise MessageRefused(error.message, bytes(buffer[:HEAD_BYTES])) from error
             if length is not None:
+                self._ticket.end_steps()
                 message = bytes(buffer[:length])
                 del buffer[:length]
                 return message
-            received = _more(
-                self._stream, LARGE_READ_BYTES if len(buffer) > FIRST_READ_BYTES else FIRST_READ_BYTES, patience
-            )
+            if len(buffer) > SMALL_REQUEST_BYTES and not self._ticket.is_exempt:
+                received = receiver.more(STEP_BYTES)
+            else:
+                max_bytes = SMALL_REQUEST_BYTES if len(buffer) > FIRST_READ_BYTES else FIRST_READ_BYTES
+                received = _more(self._stream, max_bytes, patience)
             if not received:
                 raise _incomplete(f"a message was cut off after {len(buffer)} bytes", buffer, patience)
             buffer += received
@@ -186,11 +276,13 @@ def _incomplete(what: str, begun: bytes | bytearray, patience: Patience) -> Mess
     return MessageRefused(what, head)
 
 
-def open_messages(stream: Stream, first_bytes: bytes, limits: TransportLimits, wire_limits: Limits) -> Messages:
+def open_messages(
+    stream: Stream, first_bytes: bytes, limits: TransportLimits, wire_limits: Limits, ticket: Ticket
+) -> Messages:
     """Detect frames by the first byte of a connection. No valid frame length begins with the first byte of a message.
 
     `wire_limits` bound the scan for the end of a message without a frame.
     """
     if first_bytes[0] in (ThriftProtocol.BINARY, ThriftProtocol.COMPACT):
-        return PlainMessages(stream, first_bytes, limits, wire_limits)
-    return FramedMessages(stream, first_bytes, limits)
+        return PlainMessages(stream, first_bytes, limits, wire_limits, ticket)
+    return FramedMessages(stream, first_bytes, limits, ticket)

@@ -21,6 +21,7 @@ from iotdb_cluster.rpc.dialects import DialectDispatcher
 from iotdb_cluster.rpc.dispatch import Dispatcher, Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.stream import Stream
+from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.identity import address_text, caller_ip
@@ -71,11 +72,13 @@ class ThriftServer:
         dialects: Mapping[ClientProtocol, tuple[Service, Codec]] | None = None,
         metrics: Metrics | None = None,
         tls: Tls | None = None,
+        admission: Admission | None = None,
     ) -> None:
         self._service = service.name
         self._wire_limits = codec.limits
         self._limits = limits
         self._tls = tls
+        self._admission = admission or Admission()
         served = {ClientProtocol.V2020: (service, codec), **(dialects or {})}
         dispatchers = {
             dialect: Dispatcher(*each, clock, limits.frame_max_bytes, on_fault, metrics or Metrics())
@@ -143,7 +146,7 @@ class ThriftServer:
         """Start a thread for the connection. Above the limit, that thread only refuses the first call."""
         self._accepted += 1
         connection = Connection(
-            self._accepted, stream, peer, self._dispatcher, self._limits, self._wire_limits, self._tls
+            self._accepted, stream, peer, self._dispatcher, self._limits, self._wire_limits, self._tls, self._admission
         )
         with self._guard:
             is_full = len(self._connections) - len(self._refused) >= self._limits.connection_max_count

@@ -27,6 +27,10 @@ class Patience:
     def is_over(self) -> bool:
         return monotonic() >= self.ends_at_s
 
+    def restart(self) -> None:
+        """Begin again, because this side has made the other one wait."""
+        self.count(PROGRESS_BYTES)
+
     def count(self, moved_bytes: int) -> None:
         """Count bytes that the other side has taken or sent."""
         self._moved_bytes += moved_bytes

@@ -54,6 +54,7 @@ class DeviceService:
     async def _begin(self, session: Session) -> tuple[RouteFinder, ReadGrants | None]:
         context = self._statements.new_context(session)
         context.is_abandoned = session.is_abandoned
+        context.take_turns(self._node.context.admission, session.user)
         finder = RouteFinder(self._node, context)
         (await finder.sync_meta()).require(Feature.DEVICE_SCANS)
         permissions = Permissions(self._node, session)

@@ -1,4 +1,4 @@
-"""What a client says at its login: its interface and its dialect of SQL."""
+"""What a client says at its login: its interface, its dialect of SQL and its patience."""
 
 from enum import Enum, StrEnum
 
@@ -6,6 +6,8 @@ SQL = "sql"
 """The key in the configuration of `openSession` by which our client chooses a dialect. Clients of 2020 send none."""
 NOT_CHOSEN = "default"
 """The value for `SQL` if the user has chosen no dialect. It means that of 2020, also for nodes that do not know it."""
+WAIT_MAX = "wait_max_ms"
+"""The key by which our client says how long an overloaded node may let a request wait."""
 DIALECT_VARIABLE = "IOTDB_DIALECT"
 
 

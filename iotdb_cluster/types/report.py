@@ -321,6 +321,8 @@ class Report:
     """The members that are being replaced, each with its new node."""
     failing_processes: tuple[ProcessReport, ...] = ()
     pipes: tuple[PipeReport, ...] = ()
+    overload_refusals: int = 0
+    """The requests that this node has refused in its present overload. 0 after ten minutes without one."""
 
     @property
     def meta(self) -> GroupReport | None:

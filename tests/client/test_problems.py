@@ -85,6 +85,7 @@ def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
         (healthy(3, damaged_groups=(2,)), "file_damaged", ["data 2", "from another replica"]),
         (healthy(3, failing_processes=(NO_GATEWAY,)), "process_failing", ["fails to start", "14 times", "http_port"]),
         (healthy(3, failing_processes=(KILLED_SQL,)), "process_failing", ["signal 9", "log/standard_sql.log"]),
+        (healthy(3, overload_refusals=7), "node_overloaded", ["7 requests", "SHOW QUERIES"]),
         (healthy(3, samples=certificate(29)), "certificate_expiring", ["in 29 days", "iotdb-cluster cert"]),
         (healthy(3, samples=certificate(-3)), "certificate_expired", ["3 days ago", "iotdb-cluster cert"]),
     ],

@@ -29,6 +29,7 @@ from iotdb_cluster.payloads.tables import TableLayout, decode_table
 from iotdb_cluster.rpc.handshake import Handshake, Side, new_nonce
 from iotdb_cluster.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.report import GroupReport, Report
@@ -174,6 +175,11 @@ class RunningNode:
         """What it would give to its own gateway."""
         assert self._process is not None
         return self._process._gateway_key
+
+    @property
+    def admission(self) -> Admission:
+        assert self._process is not None
+        return self._process._node.context.admission
 
     @property
     def kept(self) -> tuple[int, int]:

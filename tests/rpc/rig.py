@@ -12,6 +12,7 @@ from iotdb_cluster.errors import Fault
 from iotdb_cluster.rpc.dispatch import Access, Method, Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.listener import ThriftServer
+from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.wire.codec import Codec
 from iotdb_cluster.wire.header import Protocol
@@ -50,6 +51,7 @@ def serving(
     host: str = "127.0.0.1",
     on_fault: Callable[[Fault], None] | None = None,
     tls: Tls | None = None,
+    admission: Admission | None = None,
     **limits: int,
 ) -> Iterator[ThriftServer]:
     """A started server on a free port; that it ends within its time is part of every test."""
@@ -62,6 +64,7 @@ def serving(
         clock=MonotonicClock(),
         on_fault=on_fault or unexpected_fault,
         tls=tls,
+        admission=admission,
     )
     server.start()
     try:

@@ -64,8 +64,16 @@ def test_this_machine_tells_its_memory():
 @pytest.mark.parametrize(
     ("total_mb", "expected"),
     [
-        (1_930, {"query_memory_limit_mb": 128, "pg_memory_limit_mb": 512, "pg_query_max_count": 2}),
-        (3_850, {"pg_memory_limit_mb": 1_024, "pg_query_max_count": 4}),
+        (
+            1_930,
+            {
+                "query_memory_limit_mb": 128,
+                "pg_memory_limit_mb": 512,
+                "pg_query_max_count": 2,
+                "request_memory_limit_mb": 32,
+            },
+        ),
+        (3_850, {"pg_memory_limit_mb": 1_024, "pg_query_max_count": 4, "request_memory_limit_mb": 64}),
         (7_800, {}),
     ],
 )

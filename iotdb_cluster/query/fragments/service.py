@@ -159,6 +159,7 @@ class Fragments:
             raise
         sources = [LocalRows(data_type, readers[at], count) for at, (_, data_type) in enumerate(request.series)]
         stream = project(MergeByTime(sources, context), condition, range(request.wanted))
+        context.has_begun = True
         rows = OpenRows(member.group, request.requester, request.query_id, context, stream, request.limit)
         return self._page(self._node.readers.open(rows), rows, request.max_rows, context.deadline)
 
@@ -186,6 +187,7 @@ class Fragments:
         node = self._node.context
         context = QueryContext(0, node.clock, node.settings, request.consistency, others=node.large_queries)
         context.deadline = self._deadline(request.timeout_ms)
+        context.take_turns(node.admission, None)
         return context
 
     async def _level(

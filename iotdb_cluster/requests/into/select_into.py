@@ -77,6 +77,7 @@ class SelectInto:
                 if not found.has_time:
                     rows = Rows(np.zeros_like(rows.times), rows.columns)
                 has_begun = True
+                self._context.begin_writing()
                 pieces = pieces_of(rows, copies)
                 refused = await self.write(pieces, bound.distinct)
                 for piece in pieces:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -26,6 +27,7 @@ from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.requests.statements.continuous_queries import show_continuous_queries, show_losses
 from iotdb_cluster.requests.statements.dialect_warnings import DialectComparison, dialect_warnings
+from iotdb_cluster.requests.statements.heavy_statements import HeavyStatements
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.updates import UpdateExecutor
 from iotdb_cluster.requests.writes import Writes
@@ -60,10 +62,12 @@ class Statements:
             node.context.clock, max_count=settings.query_open_max_count, idle_ms=settings.reader_idle_ms
         )
         self._running = RunningQueries(node, self.queries)
+        self._heavy = HeavyStatements(node.context.admission)
         sessions.on_end = self.queries.end_session
 
     def parsed(self, text: str, session: Session, *, tree_code: StatusCode | None = None) -> sql.Statement:
         """Parse a statement. `tree_code` is the error code for a text that parses but makes no sense."""
+        self._heavy.before_parsing([text], session.user)
         try:
             return self._parsed(text, session, tree_code)
         except RequestError as error:
@@ -111,7 +115,8 @@ class Statements:
         context = self.new_context(session, timeout_ms)
         context.is_abandoned = session.is_abandoned
         query = OpenQuery(context, session.id, statement_id, session.user, self._running.begun(context.id, text))
-        self.queries.add(query)
+        is_urgent = isinstance(statement, sql.ShowInfo) and statement.what == "queries"
+        self.queries.add(query, is_urgent=is_urgent)
 
         async def begin() -> tuple[int, Answer, Sequence[Rows]]:
             # Other nodes may get a call to close readers late. So those of a failed attempt end with the query.
@@ -126,7 +131,7 @@ class Statements:
             return query.id, answer, await query.page(fetch_size or 0, self._node.page_max_bytes)
 
         try:
-            with query.using():
+            with query.using(), nullcontext() if is_urgent else self._heavy.first_call(context, text, session.user):
                 # A slot may move between the search for series and their first rows.
                 is_read = isinstance(statement, Query) and not statement.into
                 return await (
@@ -141,6 +146,7 @@ class Statements:
         query = self.queries.find(session.id, query_id)
         try:
             with query.using():
+                query.context.has_begun = True
                 query.context.begin_call()
                 query.context.check()
                 assert query.answer is not None, "a query that may be used has an answer"
@@ -222,6 +228,7 @@ class Statements:
 
     async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
         """Run statements in order. Successive INSERTs are written together."""
+        self._heavy.before_parsing(texts, session.user)
         result = BatchResult([None] * len(texts), [])
         inserts: dict[int, sql.InsertRows] = {}
         for number, text in enumerate(texts):

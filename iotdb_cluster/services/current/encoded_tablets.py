@@ -46,6 +46,12 @@ class _Run(NamedTuple):
     """In TS_2DIFF: this is a value, not a difference."""
 
 
+def plain_size(tablet: Tablet, compression: int) -> int:
+    """An estimate of the bytes that `plain_tablet` returns, from what the tablet says of itself."""
+    decompressed = 0 if compression == Compression.UNCOMPRESSED else int.from_bytes(tablet.values[-4:])
+    return max(decompressed, 8 * tablet.rows * (1 + len(tablet.types)))
+
+
 def plain_tablet(tablet: Tablet, encodings: Sequence[int], compression: int, max_bytes: int) -> Tablet:
     """`encodings` has that of the times first. Raises `RequestError`, also if a plain part would exceed `max_bytes`."""
     rows, types = tablet.rows, tablet.types

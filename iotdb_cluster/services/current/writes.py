@@ -13,10 +13,11 @@ from iotdb_cluster.requests.ingest.texts import blocks_of_texts
 from iotdb_cluster.requests.permissions import Permissions
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.rpc.dispatch import PartsRefused
-from iotdb_cluster.services.current.encoded_tablets import plain_tablet
+from iotdb_cluster.services.current.encoded_tablets import plain_size, plain_tablet
 from iotdb_cluster.services.current.record_batches import RecordBatch
 from iotdb_cluster.services.current.status import Statuses
 from iotdb_cluster.services.current.tablets import blocks_of_tablets, check_privilege
+from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.wire import structs_v3 as structs
@@ -90,6 +91,9 @@ class CurrentWriteService:
             except RequestError as refusal:
                 return await self._insert(RowBlocks(1, [], [(refusal, [0])]), session)
             max_bytes = self._clients.node.context.settings.frame_max_mb * MIB
+            plain_bytes = min(max_bytes, plain_size(tablet, request.compressType or 0))
+            if plain_bytes > SMALL_REQUEST_BYTES and (ticket := self._clients.node.context.admission.ticket):
+                ticket.reserve(plain_bytes)
             tablet = plain_tablet(tablet, request.encodingTypes or (), request.compressType or 0, max_bytes)
         return await self._insert(blocks_of_tablets([tablet], is_aligned=bool(request.isAligned)), session)
 

@@ -14,7 +14,7 @@ import structlog
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
-from iotdb_cluster.standard_sql.protocol.places import Place, Places
+from iotdb_cluster.system.places import Place, Places
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.sizes import MIB
 

@@ -18,8 +18,8 @@ from iotdb_cluster.standard_sql.protocol.limits import (
     QueryGuard,
     Watchdog,
 )
-from iotdb_cluster.standard_sql.protocol.places import Places
 from iotdb_cluster.standard_sql.protocol.server import FAILED_LOGINS_MAX_COUNT
+from iotdb_cluster.system.places import Places
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.sql_process import SPILL_DIRECTORY
 from tests.nodes.rig import wait_for

@@ -65,6 +65,7 @@ CHECKS = (
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
     Check("process_failing", Severity.WARNING, node_checks.process_failing),
     Check("file_rewritten", Severity.WARNING, file_checks.rewritten),
+    Check("node_overloaded", Severity.WARNING, node_checks.overloaded),
     Check("disk_slow", Severity.WARNING, disk_checks.slow),
     Check("disk_low", Severity.WARNING, node_checks.disk_low),
     Check("certificate_expiring", Severity.WARNING, node_checks.certificate_expiring),

@@ -9,6 +9,7 @@ from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report, group_name
 from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.wording import counted
 
 RENEW_DAYS = 30
 
@@ -199,6 +200,16 @@ _PROCESSES = {
     "standard_sql": ("an SQL process", "standard SQL", ""),
 }
 """By the name in a report: the name for people, what the process serves, and the usual cause of failed starts."""
+
+
+def overloaded(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.overload_refusals:
+            yield about_node(
+                report.node,
+                f"has lately refused {counted(report.overload_refusals, 'request')}, because it had too much other "
+                "work. SHOW QUERIES lists the queries that run. Send less at a time, or use the other nodes, too.",
+            )
 
 
 def process_failing(survey: Survey) -> Iterator[Finding]:

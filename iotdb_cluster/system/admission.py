@@ -1,0 +1,191 @@
+"""Lets large requests and heavy statements wait, or refuses them (docs/internals/overload.md)."""
+
+import threading
+import time
+from collections.abc import Callable
+from math import inf
+
+from iotdb_cluster.errors import Overloaded
+from iotdb_cluster.system.frame_budget import FrameBudget, Share
+from iotdb_cluster.system.places import LOOK_S, Place, Places
+
+SMALL_REQUEST_BYTES = 256 * 1024
+"""A request up to this size needs no share of the budget."""
+
+LIGHT_CPU_S = 0.02
+"""A statement is heavy once it has used so much CPU time in one request."""
+
+WAIT_SHARE = 0.25
+"""A request waits for at most this part of its timeout. The rest is for the work itself."""
+
+RECENT_S = 600.0
+"""An overload is over when no request was refused for so long."""
+
+
+class Admission:
+    """The limits that all connections of a node share. `timeout_ms` is the longest timeout of a request.
+
+    A connection has a thread of its own, so its handlers find its ticket by their thread.
+    """
+
+    def __init__(self, *, budget_bytes: int = 1 << 60, place_count: int = 1 << 30, timeout_ms: int = 1 << 30) -> None:
+        """By default, nothing waits."""
+        self.budget = FrameBudget(budget_bytes)
+        self.client_places = Places(place_count)
+        self.peer_places = Places(place_count)
+        """A query keeps its place while another node reads for it. With shared places, two nodes could deadlock."""
+        self.timeout_ms = timeout_ms
+        self._of_thread = threading.local()
+        self._guard = threading.Lock()
+        self._refusal_count = 0
+        self._refused_at_s = -inf
+
+    def issue_ticket(self, has_client_left: Callable[[], bool]) -> "Ticket":
+        """The ticket for the connection that the calling thread serves."""
+        ticket = Ticket(self, has_client_left)
+        self._of_thread.ticket = ticket
+        return ticket
+
+    @property
+    def ticket(self) -> "Ticket | None":
+        """None if the calling thread serves no connection. The node's own work never waits here."""
+        return getattr(self._of_thread, "ticket", None)
+
+    @property
+    def waiting_count(self) -> int:
+        return self.budget.waiting_count + self.client_places.waiting_count + self.peer_places.waiting_count
+
+    @property
+    def recent_refusal_count(self) -> int:
+        """The requests that were refused in the present overload."""
+        return self._refusal_count if time.monotonic() - self._refused_at_s < RECENT_S else 0
+
+    def refusal(self, cause: str) -> Overloaded:
+        """Count a refusal, and return its error."""
+        with self._guard:
+            self._refusal_count = self.recent_refusal_count + 1
+            self._refused_at_s = time.monotonic()
+        return Overloaded.because(cause)
+
+
+class Ticket:
+    """What the running request of one connection holds. Only the thread of that connection uses it."""
+
+    def __init__(self, admission: Admission, has_client_left: Callable[[], bool]) -> None:
+        self.wait_max_s = inf
+        """How long the client wants a request to wait at most."""
+        self.is_exempt = False
+        """True if the requests need no share of the budget. Those of other nodes carry Raft."""
+        self._admission = admission
+        self._has_client_left = has_client_left
+        self._share: Share | None = None
+        self._held_place: tuple[Places, Place] | None = None
+        self._heavy_at_cpu_s: float | None = None
+        """The CPU time of the thread at which the request needs a place. None until its first check."""
+        self._waited_s = 0.0
+
+    def end_request(self) -> None:
+        """Free all that the request holds."""
+        if self._share is not None:
+            self._admission.budget.release(self._share)
+            self._share = None
+        self.free_place()
+        self._waited_s = 0.0
+
+    # -- memory
+
+    def reserve(self, size_bytes: int) -> None:
+        """Wait until the request may take so many more bytes. Raises `Overloaded`."""
+        budget = self._admission.budget
+        self._share = self._share or Share()
+        if budget.try_grow(self._share, size_bytes):
+            return
+        begun_at_s = time.monotonic()
+        ends_at_s = begun_at_s + self._patience_s()
+        is_granted = budget.wait(self._share, lambda: time.monotonic() >= ends_at_s or self._has_client_left())
+        self._waited_s += time.monotonic() - begun_at_s
+        if not is_granted:
+            self._refuse_if_client_left()
+            raise self._admission.refusal(f"other large requests filled request_memory_limit_mb {self._waited_text}")
+
+    def begin_step(self, size_bytes: int) -> None:
+        """As `reserve`, for bytes that the client has yet to send."""
+        self.reserve(size_bytes)
+        assert self._share is not None
+        self._share.receives_since_s = time.monotonic()
+
+    def check_sender(self) -> None:
+        """Raise `Overloaded` if the request arrives so slowly that it must leave its memory to others."""
+        if self._share is not None and self._admission.budget.must_yield(self._share):
+            raise self._admission.refusal("this large request arrived slowly while others waited for its memory")
+
+    def end_steps(self) -> None:
+        """The request is complete. Raises `Overloaded` if its client has left while it waited."""
+        if self._share is not None:
+            self._share.receives_since_s = inf
+        if self._waited_s:
+            self._refuse_if_client_left()
+
+    # -- CPU time
+
+    def needs_place(self) -> bool:
+        """True if the request has become heavy since the first call of this method, and has not queued yet."""
+        if self._heavy_at_cpu_s == inf:
+            return False
+        cpu_s = time.thread_time()
+        if self._heavy_at_cpu_s is None:
+            self._heavy_at_cpu_s = cpu_s + LIGHT_CPU_S
+        return cpu_s >= self._heavy_at_cpu_s
+
+    def take_place(
+        self,
+        user: str | None,
+        timeout_ms: float = inf,
+        *,
+        has_begun: bool = False,
+        check: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Wait for a place. `user` is None for another node, and `check` raises if the work was stopped.
+
+        Raises `Overloaded` if the time is over or the client has left. Work that `has_begun` cannot be repeated, so it
+        then goes on without a place.
+        """
+        if self._held_place is not None:
+            return
+        places = self._admission.peer_places if user is None else self._admission.client_places
+        begun_at_s = time.monotonic()
+        # A request that has used up its time in the other queue still gets a place that is free.
+        ends_at_s = begun_at_s + max(LOOK_S, self._patience_s(timeout_ms))
+
+        def gives_up() -> bool:
+            check()
+            if not has_begun:
+                self._refuse_if_client_left()
+            return time.monotonic() >= ends_at_s
+
+        place = places.take(user or "", gives_up)
+        self._waited_s += time.monotonic() - begun_at_s
+        if place is not None:
+            self._held_place = places, place
+        elif not has_begun:
+            raise self._admission.refusal(f"other heavy statements filled query_running_max_count {self._waited_text}")
+        self._heavy_at_cpu_s = inf
+
+    def free_place(self) -> None:
+        if self._held_place is not None:
+            places, place = self._held_place
+            places.free(place)
+            self._held_place = None
+        self._heavy_at_cpu_s = None
+
+    def _patience_s(self, timeout_ms: float = inf) -> float:
+        timeout_s = min(timeout_ms, self._admission.timeout_ms) / 1000
+        return min(self.wait_max_s, timeout_s * WAIT_SHARE) - self._waited_s
+
+    @property
+    def _waited_text(self) -> str:
+        return f"for {self._waited_s:.1f} s"
+
+    def _refuse_if_client_left(self) -> None:
+        if self._has_client_left():
+            raise Overloaded.because("the connection was closed while the request waited")

@@ -1,0 +1,111 @@
+"""The memory that the large requests of a node share (docs/internals/overload.md, "Large requests")."""
+
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from math import inf
+
+from iotdb_cluster.system.places import LOOK_S
+
+STEP_BYTES = 1024 * 1024
+"""A request reserves its memory in such steps while it arrives. So a length that is only announced holds little."""
+
+SLOW_STEP_S = 1.0
+"""A sender is slow if it needs longer for a step."""
+
+SLOW_SHARE = 0.25
+"""Slow senders may keep this part of the budget while others wait. So a slow link works on a busy node, too."""
+
+
+@dataclass(eq=False)
+class Share:
+    """The memory of one request."""
+
+    held_bytes: int = 0
+    wanted_bytes: int = 0
+    """The bytes for which it waits."""
+    receives_since_s: float = inf
+    """When it got the room for the step that is arriving. Infinite while it does not wait for its sender."""
+    granted: threading.Event = field(default_factory=threading.Event)
+
+
+class FrameBudget:
+    """Grants memory to the oldest request first. Any thread may use it.
+
+    Incomplete requests could fill the budget and wait for each other, and a request may be larger than the budget. So
+    one request at a time is the *overdraft*: it does not count, and never waits.
+
+    Invariant: all other requests hold at most `limit_bytes` together.
+    """
+
+    def __init__(self, limit_bytes: int) -> None:
+        self._limit_bytes = limit_bytes
+        self._guard = threading.Lock()
+        self._counted: list[Share] = []
+        """The oldest comes first."""
+        self._overdraft: Share | None = None
+
+    @property
+    def waiting_count(self) -> int:
+        with self._guard:
+            return sum(share.wanted_bytes > 0 for share in self._counted)
+
+    def try_grow(self, share: Share, size_bytes: int) -> bool:
+        """Ask for more bytes. If that returns false, `wait` or `release` must follow."""
+        with self._guard:
+            share.receives_since_s = inf
+            share.wanted_bytes = size_bytes
+            share.granted.clear()
+            if share is self._overdraft:
+                _grant(share)
+                return True
+            if share not in self._counted:
+                self._counted.append(share)
+            self._grant_in_order()
+            return share.granted.is_set()
+
+    def wait(self, share: Share, gives_up: Callable[[], bool]) -> bool:
+        """Wait for the bytes that `try_grow` has asked for. False as soon as `gives_up` is true."""
+        while not share.granted.wait(LOOK_S):
+            if gives_up():
+                return False
+        return True
+
+    def release(self, share: Share) -> None:
+        with self._guard:
+            if share is self._overdraft:
+                self._overdraft = None
+            else:
+                self._counted.remove(share)
+            self._grant_in_order()
+
+    def must_yield(self, share: Share) -> bool:
+        """True if the sender of this request is slow, and keeps others waiting. The largest such request goes first."""
+        slow_since_s = time.monotonic() - SLOW_STEP_S
+        if share.receives_since_s > slow_since_s or not self.waiting_count:
+            return False
+        with self._guard:
+            if share is self._overdraft:
+                return True
+            slow_sizes = [other.held_bytes for other in self._counted if other.receives_since_s <= slow_since_s]
+        return sum(slow_sizes) > self._limit_bytes * SLOW_SHARE and share.held_bytes == max(slow_sizes)
+
+    def _grant_in_order(self) -> None:
+        free_bytes = self._limit_bytes - sum(share.held_bytes for share in self._counted)
+        for share in [share for share in self._counted if share.wanted_bytes]:
+            if share.wanted_bytes <= free_bytes:
+                free_bytes -= share.wanted_bytes
+            elif self._overdraft is None:
+                self._overdraft = share
+                self._counted.remove(share)
+                free_bytes += share.held_bytes
+            else:
+                return
+            _grant(share)
+
+
+def _grant(share: Share) -> None:
+    share.held_bytes += share.wanted_bytes
+    share.wanted_bytes = 0
+    share.granted.set()

@@ -1,0 +1,181 @@
+"""A node with too much work lets heavy statements wait, or refuses them without effect. Other requests go on."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import NoLeader, Overloaded, RequestError
+from iotdb_cluster.query import context
+from iotdb_cluster.requests.into import select_into
+from iotdb_cluster.requests.statements import heavy_statements
+from iotdb_cluster.system import admission
+from iotdb_cluster.system.frame_budget import Share
+from tests.nodes.current_client import DOUBLE, IDL, V1, current_session
+from tests.nodes.rig import one_node, wait_for
+
+SELECT = "SELECT s FROM root.busy.d"
+ROWS = 20
+OPEN_MAX_COUNT = 5
+IMPATIENT = {**V1, "wait_max_ms": "10"}
+TRY_AGAIN = 606
+
+
+def insert_of(device, rows):
+    return f"INSERT INTO root.busy.{device}(time, s) VALUES " + ", ".join(f"({at}, 1.5)" for at in range(rows))
+
+
+def session_at(node, **options):
+    return Session([node.client_address], dialect="current", **options)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    limits = {"query_running_max_count": 1, "request_memory_limit_mb": 1, "query_open_max_count": OPEN_MAX_COUNT}
+    with one_node(tmp_path_factory.mktemp("busy"), **limits) as started:
+        with session_at(started) as session:
+            session.execute(insert_of("d", ROWS))
+        yield started
+
+
+@pytest.fixture
+def root(node):
+    with session_at(node) as session:
+        yield session
+
+
+@pytest.fixture
+def all_heavy(monkeypatch):
+    monkeypatch.setattr(admission, "LIGHT_CPU_S", 0.0)
+
+
+@contextmanager
+def occupied(node):
+    """Other work has the only place and all memory for large requests."""
+    place = node.admission.client_places.take("other", lambda: False)
+    share = Share()
+    assert node.admission.budget.try_grow(share, 1 << 30)
+    try:
+        yield
+    finally:
+        node.admission.client_places.free(place)
+        node.admission.budget.release(share)
+
+
+def send(session, statement):
+    request = IDL.TSExecuteStatementReq(sessionId=session.id, statement=statement, statementId=1, fetchSize=100)
+    session.client._send("executeStatementV2", req=request)
+
+
+def test_a_heavy_query_waits_for_its_turn(node, root, all_heavy):
+    with ThreadPoolExecutor(1) as pool, occupied(node):
+        rows = pool.submit(lambda: list(root.query(SELECT)))
+        wait_for(lambda: node.admission.waiting_count, "the query waits")
+    assert ROWS == len(rows.result())
+
+
+def test_a_light_query_does_not_wait_unless_it_was_heavy_the_last_time(node, monkeypatch):
+    monkeypatch.setattr(admission, "LIGHT_CPU_S", 60.0)
+    monkeypatch.setattr(heavy_statements, "REMEMBERED_CPU_S", 0.0)
+    query = f"{SELECT} LIMIT 3"
+    with current_session(node, configuration=IMPATIENT) as client:
+        with occupied(node):
+            assert [200, TRY_AGAIN] == [client.run(query).status.code for _ in range(2)]
+        monkeypatch.setattr(heavy_statements, "REMEMBERED_CPU_S", 60.0)
+        client.rows(query)
+        with occupied(node):
+            assert 3 == len(client.rows(query))
+
+
+def test_a_query_becomes_heavy_by_its_cpu_time(node):
+    endless = f"SELECT count(s) FROM root.busy.d GROUP BY ([0, {10**18}), 1ms) HAVING count(s) > 1"
+    with occupied(node), current_session(node, configuration=IMPATIENT) as client:
+        assert TRY_AGAIN == client.run(endless).status.code
+
+
+def test_our_client_learns_within_its_timeout_that_nothing_was_done(node, root):
+    with occupied(node), session_at(node, timeout_ms=3_000) as session, pytest.raises(NoLeader) as refusal:
+        session.execute(insert_of("refused", 1_500))
+    assert isinstance(refusal.value, Overloaded)
+    assert "query_running_max_count" in refusal.value.message
+    assert [] == root.paths("root.busy.refused")
+    assert node.report().overload_refusals
+
+
+def test_clients_of_iotdb_are_told_to_try_again(node, root, all_heavy):
+    batch = IDL.TSExecuteBatchStatementReq(sessionId=0, statements=[insert_of("refused", 1)] * 500)
+    with occupied(node), current_session(node, configuration=IMPATIENT) as client:
+        statuses = [
+            client.run(SELECT).status,
+            client.run("SELECT s INTO root.busy.refused(s) FROM root.busy.d").status,
+            client.client.executeBatchStatement(batch),
+            client.insert_tablet("root.busy.refused", ["s"], [DOUBLE], range(100_000), bytes(800_000)),
+        ]
+    assert [(TRY_AGAIN, True)] * 4 == [(status.code, status.needRetry) for status in statuses]
+    assert [] == root.paths("root.busy.refused")
+
+
+def test_a_query_that_has_sent_rows_is_not_refused(node, all_heavy):
+    with current_session(node, configuration=IMPATIENT) as client:
+        first = client.run(SELECT, fetch_size=1)
+        with occupied(node):
+            assert 200 == client.fetch(first.queryId).status.code
+
+
+def test_small_writes_and_the_tools_of_an_operator_do_not_queue(node, root, all_heavy):
+    with ThreadPoolExecutor(1) as pool, occupied(node), session_at(node) as other:
+        waiting = pool.submit(other.query, SELECT)
+        wait_for(lambda: node.admission.waiting_count, "the query waits")
+        root.insert_row("root.busy.small", 1, ["s"], [1.5])
+        root.execute(insert_of("small", 3))
+        assert 1 == next(sample.value for sample in node.report().samples if sample.name == "requests_waiting")
+        (query_id,) = [row[1] for row in root.query("SHOW QUERIES") if row[4] == SELECT]
+        root.execute(f"KILL QUERY '{query_id}'")
+        with pytest.raises(RequestError, match="KILL QUERY stopped"):
+            waiting.result()
+
+
+@pytest.mark.parametrize("statement", [SELECT, insert_of("left", 1_500)], ids=["SELECT", "INSERT"])
+def test_a_waiting_statement_ends_when_its_client_leaves(node, root, all_heavy, statement):
+    refusals = node.admission.recent_refusal_count
+    with occupied(node):
+        with current_session(node) as leaving:
+            send(leaving, statement)
+            wait_for(lambda: node.admission.waiting_count, "the statement waits")
+        wait_for(lambda: not node.admission.waiting_count, "the statement has ended")
+    assert refusals == node.admission.recent_refusal_count
+    assert [] == root.paths("root.busy.left")
+
+
+def test_an_into_that_has_begun_finishes_without_its_client(node, root, monkeypatch):
+    has_begun, has_left = threading.Event(), threading.Event()
+    write = select_into.SelectInto.write
+
+    async def write_after_departure(*arguments):
+        has_begun.set()
+        assert has_left.wait(60)
+        return await write(*arguments)
+
+    monkeypatch.setattr(select_into.SelectInto, "write", write_after_departure)
+    monkeypatch.setattr(select_into, "PAGE_ROWS", 2)
+    monkeypatch.setattr("iotdb_cluster.query.scan.sources.BATCH_ROWS", 2)
+    monkeypatch.setattr(context, "CLIENT_CHECK_MS", 0)
+    with current_session(node) as leaving:
+        send(leaving, "SELECT s INTO root.busy.copy(s) FROM root.busy.d")
+        assert has_begun.wait(60)
+    has_left.set()
+    wait_for(lambda: 1 == len(list(root.query("SHOW QUERIES"))), "the statement has ended")
+    assert ROWS == len(list(root.query("SELECT s FROM root.busy.copy")))
+
+
+def test_show_queries_works_when_no_further_query_may_be_open(node):
+    with current_session(node) as client:
+        codes = [client.run(SELECT, fetch_size=1).status.code for _ in range(OPEN_MAX_COUNT + 1)]
+        assert [200] * OPEN_MAX_COUNT + [TRY_AGAIN] == codes
+        for _ in range(3):
+            assert client.run("SHOW QUERIES", fetch_size=1).moreData
+        assert OPEN_MAX_COUNT + 1 == len(client.rows("SHOW QUERIES"))
+        assert 200 == client.run("KILL ALL QUERIES").status.code
+        assert ROWS == len(client.rows(SELECT))
