@@ -39,6 +39,9 @@ FOLD_SHARE = 20
 FOLD_BURST_MS = 600_000
 """Folds may run for this long without a pause, if they have not used their share before."""
 
+SWEEP_INTERVAL_MS = 7 * 86_400_000
+"""A store counts flushes until its next sweep. This limits the wait of one that hardly flushes."""
+
 CHECKS_PER_LIMIT = 1_000
 """While single writes come, the flusher checks so often until memory or the log has reached its limit."""
 
@@ -90,6 +93,7 @@ class Flusher:
         """The bytes that a compaction could use at the last check."""
         self._flushed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
         """When the last flush ended, and when all folds so far will be within their share of the time."""
+        self._sweep_at_ms = self._flushed_at_ms + SWEEP_INTERVAL_MS
         self._last_turn = (0, 0)
         """The last entry and the number of all points that were applied at the end of the last turn."""
         self._check_at_index = self._check_at_bytes = 0
@@ -185,6 +189,10 @@ class Flusher:
     def _compact(self) -> None:
         member, clock = self._member, self._member.context.clock
         now_ms = clock.now_ms()
+        if now_ms >= self._sweep_at_ms:
+            self._sweep_at_ms = now_ms + SWEEP_INTERVAL_MS
+            self._may_fold = True
+            member.store.begin_sweep()
         due_ms = max(self._flushed_at_ms + FOLD_DELAY_MS, self._folds_paid_at_ms - FOLD_SHARE * FOLD_BURST_MS)
         may_fold = self._may_fold and now_ms >= due_ms
         if not (self._may_compact or may_fold):

@@ -273,7 +273,7 @@ class GroupStore(StoreReads):
             state.deletes = state.removable_bytes = 0
             state.has_dropped_files = False
         self._is_flush_requested = False
-        self._chooser.note_flush()
+        self._chooser.note_flush(base.next_version)
         owners = {path: state.databases[path] for path in sorted(state.databases)}
         databases = tuple(
             DatabaseToFlush(it.path, it.files, it.frozen, it.expired, it.device_expiry, it.changes, it.generation)
@@ -316,6 +316,10 @@ class GroupStore(StoreReads):
         self._adopt(task.manifest, {entry[0].directory_path: entry for files in task.files.values() for entry in files})
         self.catalog.note_rewritten(task.repaired)
         self._submit(task.forget_memory)
+
+    def begin_sweep(self) -> None:
+        """Let the next folds take all late and deleted points, however few they are."""
+        self._chooser.folds.begin_sweep()
 
     def begin_compaction(
         self,
@@ -367,7 +371,7 @@ class GroupStore(StoreReads):
             is_memory_full = self._state.active_bytes > self.memtable_limit_bytes
             self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
             return
-        self._chooser.note_done(task.choice)
+        self._chooser.note_done(task.choice, task.written)
         written = {file.directory_path: (file, index) for file, index in task.written}
         with self._state.lock:
             known = {file.directory_path: (file, index) for file, index in owner.files} | written

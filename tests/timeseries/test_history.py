@@ -121,6 +121,7 @@ class Plant(World):
 
     def fold(self):
         self.finish()
+        self.store.begin_sweep()
         for _ in range(200):
             if (job := self.store.begin_compaction(may_fold=True)) is None:
                 return

@@ -7,22 +7,27 @@ or written again keeps its version.
 
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import accumulate, groupby, takewhile
+from itertools import groupby, takewhile
 
+from iotdb_cluster.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, FoldPolicy, span_of
 from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import Deletion, Span
 from iotdb_cluster.timeseries.read.database import Indexed
+from iotdb_cluster.timeseries.read.deleted_rows import deleted_share, is_expiry_of
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import LEAST_TIME
 
-_EDGE = 64
-"""Devices are never quite in step. So while a partition is filled, an overlap with its last 64th may wait."""
 _DOUBLINGS_MAX = 10
 """How often the wait of a rewrite that keeps being stopped is doubled."""
 _OLDER_FLUSH_FACTOR = 1.5
 """A flush joins a merge if it has at most this many times the cells of all newer ones in it."""
+_EXPIRED_WEIGHT = 1 / 3
+"""Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
+
+The next such deletion will remove more of the same file. It is written again only if some of its rows stay for long.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +41,8 @@ class Choice:
     """The number of versions among the files."""
     is_split: bool = False
     """True if a move waits for it."""
+    is_fold: bool = False
+    """True if it is for late or deleted points (`folds.py`)."""
 
 
 @dataclass(slots=True)
@@ -55,25 +62,33 @@ class _Flush:
     left_bytes: float = 0
     """At most about so many bytes are left without the deleted rows."""
 
-    def add(self, source: Indexed) -> None:
+    def add(self, source: Indexed, deletions: Mapping[int, Deletion]) -> None:
         file, index = source
         self.files.append(source)
         self.size += file.size
         self.cells += load_of(source)[2]
         self.rows += file.rows
         # Several deletions may hide the same rows.
-        deleted = [count for count in index.deleted.values() if count]
-        self.deleted += sum(deleted)
+        for number, count in index.deleted.items():
+            is_expiry = number in deletions and is_expiry_of(deletions[number], source)
+            self.deleted += _EXPIRED_WEIGHT * count if is_expiry else count
         # The file keeps all of them in the manifest, as long as one has deleted some of its rows.
-        self.deletions = max(self.deletions, len(index.deleted) if deleted else 0)
-        self.left_bytes += file.size * (1 - max(deleted, default=0) / file.rows)
+        self.deletions = max(self.deletions, len(index.deleted) if deleted_share(source) else 0)
+        self.left_bytes += file.size * (1 - max(index.deleted.values(), default=0) / file.rows)
+
+    @property
+    def version(self) -> int:
+        return self.files[0][0].version
 
 
 class _Candidates:
     """Finds work among the files of one database."""
 
-    def __init__(self, path: str, files: Sequence[Indexed], settings: StoreSettings) -> None:
+    def __init__(
+        self, path: str, files: Sequence[Indexed], settings: StoreSettings, deletions: Mapping[int, Deletion]
+    ) -> None:
         self._path = path
+        self._deletions = deletions
         self._settings = settings
         self._partitions = Partitions(map(load_of, files), settings)
         found: dict[int, dict[int, _Flush]] = {}
@@ -81,7 +96,7 @@ class _Candidates:
             numbers = self._partitions.numbers(file.min_time, file.max_time)
             for number in numbers:
                 flush = found.setdefault(number, {}).setdefault(file.version, _Flush())
-                flush.add((file, index))
+                flush.add((file, index), deletions)
                 flush.borders = max(flush.borders, len(numbers) - 1)
         self._flushes = [list(found[number].values()) for number in sorted(found, reverse=True)]
         """The flushes of each partition. The latest partition and the newest flush come first."""
@@ -103,27 +118,35 @@ class _Candidates:
             ):
                 yield self._choice([flush])
 
-    def folds(self, deletions: Sequence[Deletion], most_bytes: float) -> Iterator[Choice]:
+    def folds(self, policy: FoldPolicy, most_bytes: float) -> Iterator[Choice]:
         """Work that writes much for a small change: late or deleted points, a new border, an earlier format."""
         settings = self._settings
-        filling = max(self._flushes, key=lambda flushes: flushes[0].files[0][0].version, default=None)
+        newest_version = max((flushes[0].version for flushes in self._flushes), default=0)
         for flushes in self._flushes:
-            size, cells = sum([flush.size for flush in flushes]), sum([flush.cells for flush in flushes])
+            size = sum([flush.size for flush in flushes])
+            cells = sum([flush.cells for flush in flushes])
             fits = size <= settings.compacted_max_bytes and cells <= settings.compacted_max_cells
-            is_due = _reach_back(flushes, is_filling=flushes is filling)
-            is_due |= flushes is not filling and len(flushes) > settings.compact_at_tiers
-            is_due = is_due and not _are_in_order(flushes, settings)
+            is_filling = flushes[0].version == newest_version
+            has_many = not is_filling and len(flushes) > settings.compact_at_tiers
+            files = [flush.files for flush in reversed(flushes)]
+            is_wanted = policy.wants_merge(files, is_filling=is_filling, has_many=has_many)
+            is_due = is_wanted and not _are_in_order(flushes, settings)
             if is_due and fits and not any(flush.borders for flush in flushes):
-                yield self._choice(flushes)
+                yield replace(self._choice(flushes), is_fold=True)
             for flush in (flush for flush in flushes if flush.left_bytes <= most_bytes):
                 # One border does no harm, unless it prevents a merge.
-                is_split = flush.borders > (0 if is_due else 1)
-                if is_split or any(_is_outdated(each, deletions, settings) for each in flush.files):
+                if flush.borders > (0 if is_due else 1) or self._has_earlier_format(flush):
                     yield self._choice([flush])
+                elif any(policy.wants_rewrite(source, self._deletions.values()) for source in flush.files):
+                    yield replace(self._choice([flush]), is_fold=True)
+
+    def _has_earlier_format(self, flush: _Flush) -> bool:
+        lacks_statistics = any(index.statistics_rows is None for _, index in flush.files)
+        return lacks_statistics and supports(self._settings.format, Feature.FILE_STATISTICS)
 
     def _choice(self, flushes: Sequence[_Flush]) -> Choice:
         files = tuple([each for flush in flushes for each in flush.files][::-1])
-        numbers = self._partitions.numbers(*_span_of(files))
+        numbers = self._partitions.numbers(*span_of(files))
         return Choice(self._path, files, tuple(map(self._partitions.span, numbers)), len(flushes))
 
 
@@ -134,6 +157,7 @@ class Chooser:
         self._most_cells = self._merge_cells = settings.compacted_max_cells
         self._stopped_rewrites = 0
         self._flushes_until_rewrite = 0
+        self.folds = FoldPolicy()
 
     def choose(
         self,
@@ -148,22 +172,29 @@ class Chooser:
         """First choice is the longest merge, then a split, then the rewrite that has waited longest, then any fold."""
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
-        found = [_Candidates(path, databases[path], settings) for path in sorted(databases)]
+        numbered = {deletion.number: deletion for deletion in deletions}
+        found = [_Candidates(path, databases[path], settings, numbered) for path in sorted(databases)]
         best = max((choice for each in found for choice in each.merges()), key=lambda each: each.flushes, default=None)
         best = best or next_split(databases, splits, most_bytes)
         if best is None and not self._flushes_until_rewrite:
             rewrites = (choice for each in found for choice in each.rewrites(most_bytes))
             best = min(rewrites, key=lambda choice: min(file.clean for file, _ in choice.files), default=None)
             if best is None and may_fold:
-                best = next((choice for each in found for choice in each.folds(deletions, most_bytes)), None)
+                best = next((choice for each in found for choice in each.folds(self.folds, most_bytes)), None)
+                if best is None:
+                    self.folds.end_sweep()
         if best is None:
             self._allow_larger_merges()
         return best
 
-    def note_flush(self) -> None:
+    def note_flush(self, version: int) -> None:
+        if version % SWEEP_EVERY_FLUSHES == 0:
+            self.folds.begin_sweep()
         self._flushes_until_rewrite = max(0, self._flushes_until_rewrite - 1)
 
-    def note_done(self, choice: Choice) -> None:
+    def note_done(self, choice: Choice, written: Iterable[Indexed]) -> None:
+        if choice.is_fold:
+            self.folds.note_folded(written)
         if choice.flushes == 1:
             self._stopped_rewrites = 0
         self._allow_larger_merges()
@@ -195,27 +226,6 @@ def next_split(
             if file.size <= most_bytes and len({splits[path][bucket] for bucket in index.buckets}) > 1:
                 return Choice(path, ((file, index),), ((file.min_time, file.max_time),), 1, is_split=True)
     return None
-
-
-def _span_of(files: Sequence[Indexed]) -> Span:
-    return min(file.min_time for file, _ in files), max(file.max_time for file, _ in files)
-
-
-def _reach_back(flushes: Sequence[_Flush], *, is_filling: bool) -> bool:
-    """True if a flush begins before the end of an older one."""
-    spans = [_span_of(flush.files) for flush in reversed(flushes)]
-    edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE if is_filling else 0
-    ends = accumulate((last for _, last in spans), max)
-    return any(first <= end - edge for (first, _), end in zip(spans[1:], ends, strict=False))
-
-
-def _is_outdated(source: Indexed, deletions: Iterable[Deletion], settings: StoreSettings) -> bool:
-    """True if a file has an earlier format, or deleted rows. Not if these have expired, and more will follow."""
-    file, index = source
-    if index.statistics_rows is None and supports(settings.format, Feature.FILE_STATISTICS):
-        return True
-    hiding = [each for each in deletions if index.deleted.get(each.number)] if index.deleted else []
-    return any(each.since != LEAST_TIME or each.until >= file.max_time for each in hiding)
 
 
 def _runs(flushes: Sequence[_Flush], settings: StoreSettings) -> Iterator[list[_Flush]]:

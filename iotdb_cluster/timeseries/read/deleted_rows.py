@@ -24,12 +24,6 @@ from iotdb_cluster.types.paths import WILDCARD, is_prefix, nodes_of
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import LEAST_TIME
 
-_EXPIRED_WEIGHT = 1 / 3
-"""Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
-
-The next such deletion will remove more of the same file. It is written again only if some of its rows stay for long.
-"""
-
 
 def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Indexed | None:
     """Compare a file with all deletions that concern its database. `clean` is the number of the last one.
@@ -41,17 +35,32 @@ def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Index
     late = [each for each in deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
     if not late:
         return source
-    of_all = [each for each in late if is_prefix(each.path, file.database) and index.lies_in(each.buckets)]
+    of_all = [each for each in late if _has_all_devices(each, source)]
     if not spans_left(of_all, file.clean, file.min_time, file.max_time):
         return None
     known = index.deleted.copy()
     index.deleted.clear()
     for each in late:
         if each.number not in known:
-            weight = _EXPIRED_WEIGHT if each in of_all and each.since == LEAST_TIME else 1
-            known[each.number] = weight * _deleted_rows(index, each)
+            known[each.number] = _deleted_rows(index, each)
         index.deleted[each.number] = known[each.number]
     return source if any(index.deleted.values()) else (replace(file, clean=clean), index)
+
+
+def deleted_share(source: Indexed) -> float:
+    """About what share of a file is deleted, as the last flush has counted it. For any thread."""
+    file, index = source
+    return min(1, sum(index.deleted.copy().values()) / file.rows)
+
+
+def is_expiry_of(deletion: Deletion, source: Indexed) -> bool:
+    """True if a deletion removes the oldest points of all devices of a file."""
+    return deletion.since == LEAST_TIME and _has_all_devices(deletion, source)
+
+
+def _has_all_devices(deletion: Deletion, source: Indexed) -> bool:
+    file, index = source
+    return is_prefix(deletion.path, file.database) and index.lies_in(deletion.buckets)
 
 
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
