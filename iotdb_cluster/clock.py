@@ -3,9 +3,6 @@
 import time
 from typing import NamedTuple, Protocol
 
-FIRST_SET_TIME_S = 1_577_836_800
-"""The start of 2020. A machine whose clock shows an earlier time has no battery, and has not reached NTP yet."""
-
 
 class Clock(Protocol):
     """Monotonic time for timeouts, and wall time for people and their data."""

@@ -85,10 +85,14 @@ class Restorer:
 
     def would_expire(self, path: str, now_ms: int) -> bool:
         """True if a time to live of the backup or of the cluster may delete points of a database at once."""
-        saved, now_ns = self.generation.state, now_ms * 1_000_000
+        saved = self.generation.state
+        live = state_of(self.calls)
+        # The clocks of the nodes decide, and a new cluster has nothing to check them against.
+        cluster_ms = now_ms if live.time_base is None else live.time_base.clock_ms
+        now_ns = max(now_ms, cluster_ms) * 1_000_000
         until = max(expiry_in(path, expiry_of(saved, now_ns)).values())
         if path not in dict(saved.ttls.entries):
-            until = max(until, *expiry_in(self.targets[path], expiry_of(state_of(self.calls), now_ns)).values())
+            until = max(until, *expiry_in(self.targets[path], expiry_of(live, now_ns)).values())
         parts = self.generation.databases[path]
         return until != LEAST_TIME and any(True for _ in saved_rows(self.archive, parts, (LEAST_TIME, until)))
 

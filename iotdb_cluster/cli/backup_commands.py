@@ -237,7 +237,8 @@ def _check_expiry(restorer: Restorer, paths: Sequence[str]) -> None:
     if expiring := [path for path in paths if restorer.would_expire(path, now_ms)]:
         raise CommandRefused(
             f"the time to live of {', '.join(expiring)} would delete restored points at once, so nothing was "
-            "restored. --without-ttl keeps all points, and --with-ttl lets them expire"
+            "restored. --without-ttl keeps all points, and --with-ttl lets them expire. If they should not be "
+            "that old, check the clocks of the nodes and of this machine"
         )
 
 

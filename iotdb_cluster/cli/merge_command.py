@@ -12,6 +12,7 @@ from iotdb_cluster.cli.options import say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.controllers.retention.expiry import expiry_of
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.metagroup.time_base import TOLERANCE_MS
 from iotdb_cluster.types.paths import check_database, is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.wording import plural
@@ -60,7 +61,8 @@ class MergeCommand:
         """Returns False if some points do not fit their series."""
         is_complete = True
         for path, chosen in self._chosen.items():
-            live, expiry = self._live[path], expiry_of(state_of(self._calls), time_ns())
+            live = self._live[path]
+            expiry = self._expiry()
             counts = Merger(self._archive, self._generation, path, chosen, live, expiry, self._options, bar).run()
             bar.stop()
             say("\n  ".join([*self._lines(live.path, counts), *self._notes(path)]))
@@ -68,6 +70,14 @@ class MergeCommand:
         if self._options.is_dry_run:
             say("This was a dry run: nothing has changed.")
         return is_complete
+
+    def _expiry(self) -> dict[str, int]:
+        """Older points are not sent. A clock that is ahead must not leave out points that the cluster would take."""
+        state = state_of(self._calls)
+        now_ns = time_ns()
+        if state.time_base is not None:
+            now_ns = min(now_ns, (state.time_base.guarded_ms + TOLERANCE_MS) * 1_000_000)
+        return expiry_of(state, now_ns)
 
     def _lines(self, target: str, counts: MergeCounts) -> Iterator[str]:
         would = "would be " if self._options.is_dry_run else ""

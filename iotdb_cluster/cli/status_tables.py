@@ -8,7 +8,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from iotdb_cluster.cli.tables import number_columns, titled_table
-from iotdb_cluster.client.admin.health.problem import Severity
+from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.types.identity import address_text
@@ -51,6 +51,9 @@ def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> No
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
     console.print(f"format {status.format}{': the upgrade is complete' if status.upgrade_complete else ''}")
+    if status.expiry_delay_s:
+        delay = duration_text(status.expiry_delay_s)
+        console.print(f"expiry is {delay} behind the clock: the cluster was off, or the clock has jumped")
     if status.zone_verdict is not None:
         console.print(status.zone_verdict, markup=False, soft_wrap=True)
     for node in status.nodes:

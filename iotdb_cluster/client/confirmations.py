@@ -67,6 +67,8 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
             return _of_ttl(session, schema, path, ttl_ms)
         case sql.UnsetTtl(path):
             return _of_ttl(session, schema, path, None)
+        case sql.AcceptClock(time) if time is not None:
+            return _of_accepted_clock(session, schema, time)
     return None
 
 
@@ -97,6 +99,27 @@ def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | Non
         f"This deletes {count.points} of {count.series:,} series now, and from then on every point that is older "
         f"than {duration_in_words(ttl_ms)}.",
     )
+
+
+def _of_accepted_clock(session: Session, schema: SchemaLookup, time: int) -> Confirmation:
+    """It has a sentence for each length of TTL."""
+    rules = schema.ttl_rules()
+    series = 0
+    sentences: list[str] = []
+    for ttl_ms in sorted(set(rules.values()) - {FOR_EVER}):
+        last = max(LEAST_TIME, time - ttl_ms * session.precision.per_ms - 1)
+        count = _count(schema, _removal_by_ttl(schema, rules, ttl_ms, last))
+        if count.series:
+            series += count.series
+            sentence = f"The TTL of {duration_in_words(ttl_ms)} deletes {count.points} of {count.series:,} series now."
+            sentences.append(_confirmation(count, sentence).message)
+    return Confirmation(series, " ".join(sentences))
+
+
+def _removal_by_ttl(schema: SchemaLookup, rules: Mapping[str, int], ttl_ms: int, last: int) -> _Removal:
+    own = {rule for rule, length_ms in rules.items() if length_ms == ttl_ms}
+    patterns = sorted({schema.below(rule.removesuffix(BELOW)) for rule in own})
+    return _Removal(patterns, last=last, chosen=lambda series: rule_for(split_series(series)[0], rules) in own)
 
 
 def _count(schema: SchemaLookup, removal: _Removal) -> _Count:

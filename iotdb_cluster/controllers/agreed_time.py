@@ -1,7 +1,11 @@
-"""The time of day on which most nodes agree. TTLs and continuous queries follow it, so one wrong clock does no harm."""
+"""The time of day on which most nodes agree. Continuous queries follow it, so one wrong clock does no harm.
+
+All clocks may be wrong together. So expiry follows `guarded_time.py`, which builds on this time.
+"""
 
 import structlog
 
+from iotdb_cluster.clock import Clock
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.pending import gather
@@ -50,6 +54,24 @@ async def _time_of(context: Context, node: Node) -> int | None:
     return None if peer.time_ms is None else peer.time_ms * 1_000_000
 
 
+class StepWatch:
+    """Notices that this node's clock was set, without a call to other nodes."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._seen_offset_ms = self._offset_ms()
+
+    @property
+    def has_stepped(self) -> bool:
+        return abs(self._offset_ms() - self._seen_offset_ms) > CLOCK_TOLERANCE_MS
+
+    def reset(self) -> None:
+        self._seen_offset_ms = self._offset_ms()
+
+    def _offset_ms(self) -> int:
+        return self._clock.wall_ns() // 1_000_000 - self._clock.now_ms()
+
+
 class AgreedClock:
     """Estimates the agreed time without a call to other nodes. One task refreshes it, and any thread may read it.
 
@@ -61,6 +83,7 @@ class AgreedClock:
         self._cluster = cluster
         self._offset_ns: int | None = None
         self._refresh_at_ms = context.clock.now_ms()
+        self._steps = StepWatch(context.clock)
 
     def estimate_ns(self) -> int:
         """The agreed time. It is this node's own time until the nodes have agreed once."""
@@ -73,11 +96,12 @@ class AgreedClock:
         now_ms = self._context.clock.now_ms()
         self._offset_ns = time_ns - now_ms * 1_000_000
         self._refresh_at_ms = now_ms + REFRESH_MS
+        self._steps.reset()
         return time_ns
 
     async def refresh_if_old(self) -> None:
         """Without a majority the estimate stays, and the next call asks again."""
-        if self._context.clock.now_ms() < self._refresh_at_ms:
+        if self._context.clock.now_ms() < self._refresh_at_ms and not self._steps.has_stepped:
             return
         try:
             await self.refresh()

@@ -70,7 +70,8 @@ class Job:
     def troubles(self, now_ms: int) -> tuple[JobTrouble, ...]:
         """What needs attention, the worst first."""
         status, found = self.status, []
-        is_overdue = now_ms - self.reported_at_ms > SILENT_INTERVALS * status.interval_ms
+        # A job may have died while the clock was years ahead. It must not seem alive for those years.
+        is_overdue = abs(now_ms - self.reported_at_ms) > SILENT_INTERVALS * status.interval_ms
         if is_overdue and status.state is not JobState.FINISHED:
             found.append(JobTrouble.SILENT)
         elif status.state is JobState.WAITING:

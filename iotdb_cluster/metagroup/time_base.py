@@ -6,10 +6,10 @@ A cluster cannot tell a clock that is wrong at its start from a time without pow
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.clock import FIRST_SET_TIME_S
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.payloads.reader import PayloadReader, each, i64
 from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.precision import FIRST_SET_TIME_S
 
 DAY_MS = 86_400_000
 

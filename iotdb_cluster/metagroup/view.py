@@ -6,6 +6,7 @@ from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, PathExists, SlotMoving
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.metagroup.time_base import KnownBase
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.pending import ChangeSignal, pause
@@ -22,11 +23,20 @@ class ClusterView:
         self.member: MetaGroupMember | None = None
         self.news = ChangeSignal()
         """Tells when `state` has changed."""
+        self.unstored_time_base: KnownBase | None = None
+        """It stands in for the base of the meta log during an upgrade."""
 
     @property
     def state(self) -> MetaState:
         """The applied state of the meta group; an empty one while the node is blind."""
         return _BLIND if self.member is None else self.member.state
+
+    @property
+    def time_base(self) -> KnownBase | None:
+        """The base of the guarded time."""
+        if self.member is None or self.member.state.time_base is None:
+            return self.unstored_time_base
+        return self.member.time_base
 
     def ready_state(self) -> MetaState:
         """The applied state; raises `NotReady` while the node is blind."""

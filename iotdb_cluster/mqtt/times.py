@@ -9,7 +9,6 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.client.time_texts import time_text
-from iotdb_cluster.clock import FIRST_SET_TIME_S
 from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import CommandRefused
@@ -18,7 +17,7 @@ from iotdb_cluster.import_export.importer.cells.times import EXCEL, UNITS, TimeR
 from iotdb_cluster.import_export.importer.layout import shown
 from iotdb_cluster.mqtt.message import Message
 from iotdb_cluster.mqtt.remarks import About, Remarks
-from iotdb_cluster.types.precision import LEAST_TIME, Precision
+from iotdb_cluster.types.precision import FIRST_SET_TIME_S, LEAST_TIME, Precision
 from iotdb_cluster.types.wording import duration_in_words
 
 _LEAST_EPOCH = 10**8

@@ -26,6 +26,7 @@ from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQue
 from iotdb_cluster.controllers.retention.expiry import ExpiryController, is_disk_low
 from iotdb_cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.controllers.retention.loop import run_retention
+from iotdb_cluster.controllers.retention.time_keeper import TimeKeeper
 from iotdb_cluster.controllers.start_files import StartFiles
 from iotdb_cluster.controllers.startup.bootstrap import Bootstrapper
 from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
@@ -352,7 +353,8 @@ class ClusterNode:
             ExpiryRounds(*shared, GuardedExpiries(*shared, self.group_client).expire),
             lambda query, windows: ContinuousQueryRun(node, query).compute(windows),
         )
-        await run_retention(self.context.clock, queries, ExpiryController(*shared, self.groups), self._end)
+        time_keeper = TimeKeeper(*shared, self.groups, self.group_client)
+        await run_retention(self.context.clock, time_keeper, queries, ExpiryController(*shared, self.groups), self._end)
 
     def end(self) -> None:
         """Let `live` and the tasks beside it return soon; from any thread."""

@@ -36,6 +36,7 @@ from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
 from iotdb_cluster.types.report import (
+    ClockReport,
     DatabaseReport,
     ForeignCaller,
     GroupReport,
@@ -136,9 +137,24 @@ def node_report(
         failing_processes=failing_processes,
         overload_refusals=context.admission.recent_refusal_count,
         jobs=job_reports(state, agreed_time_ns),
+        clock=_clock_report(state),
         pipes=pipe_reports(state, agreed_time_ns),
     )
     return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
+
+
+def _clock_report(state: MetaState) -> ClockReport:
+    base = state.time_base
+    if base is None:
+        return ClockReport()
+    return ClockReport(
+        time_ms=base.clock_ms,
+        ahead_ms=base.ahead_ms,
+        # Without a TTL, a jump has no effect after its first day.
+        has_unusual_jump=bool(base.unusual_jumps) and (base.is_in_doubt or bool(state.ttls)),
+        ignored_for_ms=min((jump.ignored_for_ms for jump in base.unusual_jumps), default=0),
+        is_far_behind=base.is_far_behind,
+    )
 
 
 def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.controllers.guarded_time import guarded_time_ns
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown
 from iotdb_cluster.metagroup.backups import RestoreBegun, encode_step
@@ -157,7 +157,7 @@ class Databases:
         """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
         state = self._cluster.ready_state()
         if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
-            expired = expiry_of(state, await agreed_time_ns(self._context, self._cluster))
+            expired = expiry_of(state, await guarded_time_ns(self._context, self._cluster))
             if supports(state.format, Feature.WAITING_EXPIRY):
                 expired = _of_unguarded_databases(state, expired)
             await self._group_client.one(

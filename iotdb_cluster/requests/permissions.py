@@ -152,7 +152,7 @@ class Permissions:
                 self.require(CREATE_TIMESERIES, [path])
             case sql.CreateTimeseries(schema):
                 self.require(CREATE_TIMESERIES, [schema.path])
-            case sql.Flush() | sql.Maintenance():
+            case sql.Flush() | sql.Maintenance() | sql.AcceptClock():
                 self.require_all()
             case _ if isinstance(statement, account_sql.AccountChange):
                 self._check_account(statement)

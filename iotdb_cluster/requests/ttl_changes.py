@@ -1,8 +1,8 @@
 """Sets and removes times to live."""
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.controllers.retention.expiry import expire_plan, expiry_of, needs_guard
+from iotdb_cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.controllers.retention.expiry import expire_plan, expiry_of, has_ttl, needs_guard
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.view import ClusterView
@@ -47,17 +47,31 @@ class TtlChanges:
             if above == ROOT:
                 return
             raise MetadataRefused(f"{path} has no TTL of its own: SHOW ALL TTL lists the rules, and INF overrides one")
-        time_ns = await agreed_time_ns(self._context, self._cluster) if after.ttls else 0
+        time_ns = await guarded_time_ns(self._context, self._cluster) if after.ttls else 0
         await self._databases.record_expiry(deadline)
         guarded = await self._guard_databases(path, deadline)
         await self._group_client.one(META_GROUP, _ttl_plan(before, SetTtlPlan(path, ttl_ms)), deadline)
+        await self._expire(after, databases_of_rule(after, path), guarded, time_ns, deadline)
+
+    async def expire_all(self, deadline: Deadline) -> None:
+        """Expire all databases now, instead of at the next regular check."""
+        await self._cluster.catch_up(deadline)
+        time_ns = await guarded_time_ns(self._context, self._cluster)
+        state = self._cluster.ready_state()
+        databases = [database for database in state.databases if has_ttl(state, database)]
+        guarded = [database for database in databases if needs_guard(state, database)]
+        await self._expire(state, databases, guarded, time_ns, deadline)
+
+    async def _expire(
+        self, state: MetaState, databases: list[str], guarded: list[str], time_ns: int, deadline: Deadline
+    ) -> None:
         patience = self._guarded.patience(deadline)
-        for database in databases_of_rule(after, path):
+        for database in databases:
             if database in guarded:
                 await self._guarded.expire(database, self._context.write_deadline(), patience)
             else:
-                plan = expire_plan(after, database, expiry_of(after, time_ns))
-                await send_expiry(self._cluster, self._group_client, after, plan, deadline)
+                plan = expire_plan(state, database, expiry_of(state, time_ns))
+                await send_expiry(self._cluster, self._group_client, state, plan, deadline)
 
     async def log(self, plan: SetTtlPlan, deadline: Deadline) -> None:
         """Like `set`, for a plan that a peer has made. The points expire with the next regular check."""

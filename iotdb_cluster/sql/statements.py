@@ -58,6 +58,7 @@ class DeleteData(Statement):
     patterns: tuple[str, ...]
     first: int = LEAST_TIME
     last: int = GREATEST_TIME
+    uses_now: bool = field(default=False, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,6 +268,13 @@ class ClearPipeLosses(Statement):
     """ALTER PIPE name CLEAR LOSSES."""
 
     name: str
+
+
+@dataclass(frozen=True, slots=True)
+class AcceptClock(Statement):
+    """ACCEPT CLOCK [AT time]. Without the present time, it only says what it would delete."""
+
+    time: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,10 @@ class DeviceExpiry:
     def deleted_until(self, device: str, database_until: int) -> int:
         return expired_for(device, self.times) if self.times else database_until
 
+    def latest(self, database_until: int) -> int:
+        """The latest `until` of any device."""
+        return max([database_until, *self.times.values(), *self.refused.values()])
+
     def with_moved(self, moved: "DeviceExpiry") -> "DeviceExpiry":
         """If buckets with other times have moved here, only the time of the database counts until the next expiry."""
         newer = moved if moved.number > self.number else self

@@ -55,6 +55,11 @@ class StoreReads:
         found = self._state.databases.get(database)
         return DeviceExpiry() if found is None else found.device_expiry
 
+    def latest_expired(self, database: str) -> int:
+        """The latest time up to which any device of a database has expired. At most the least time if none has."""
+        found = self._state.databases.get(database) or Database(database)
+        return found.device_expiry.latest(found.expired)
+
     def expires(self, database: str, until: int) -> bool:
         """True if an `ExpirePlan` with this time would change something here."""
         found = self._state.databases.get(database)

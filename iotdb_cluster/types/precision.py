@@ -12,6 +12,9 @@ _DIGITS = {"ms": 3, "us": 6, "ns": 9}
 _LATEST = {"ms": 10**13, "us": 10**16, "ns": GREATEST_TIME}
 _SPANS = {"ms": "all years", "us": "all years", "ns": "from September 1677 to April 2262"}
 
+FIRST_SET_TIME_S = 1_577_836_800
+"""The start of 2020. A machine whose clock shows an earlier time has no battery, and has not reached NTP yet."""
+
 
 class Precision(StrEnum):
     """All times of points are a whole number of this unit since 1970 UTC. Clocks and timeouts stay in milliseconds."""

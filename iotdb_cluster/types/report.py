@@ -217,6 +217,19 @@ class Sample:
 
 
 @dataclass(frozen=True, slots=True)
+class ClockReport:
+    """The last record of the agreed time in the meta log."""
+
+    time_ms: int = 0
+    ahead_ms: int = 0
+    """How far that is ahead of the time that expiry trusts. It is negative if the clock has gone back."""
+    has_unusual_jump: bool = False
+    ignored_for_ms: int = 0
+    """The running time until expiry begins to catch up with an unusual jump."""
+    is_far_behind: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Report:
     """The status of one node. `groups` begins with the meta group, then data groups by header."""
 
@@ -323,6 +336,7 @@ class Report:
     pipes: tuple[PipeReport, ...] = ()
     overload_refusals: int = 0
     """The requests that this node has refused in its present overload. 0 after ten minutes without one."""
+    clock: ClockReport = ClockReport()
 
     @property
     def meta(self) -> GroupReport | None:

@@ -126,7 +126,7 @@ def test_a_time_to_live_that_is_lifted_while_the_leader_asks_for_the_time_delete
     node = leader.node
     over: list[Exception | None] = []
     leader.run(ExpiryController(node.context, node.cluster, node.groups).run(), lambda _, error: over.append(error))
-    with patch("iotdb_cluster.requests.databases.agreed_time_ns", AsyncMock(return_value=leader.clock.wall_ns())):
+    with patch("iotdb_cluster.requests.databases.guarded_time_ns", AsyncMock(return_value=leader.clock.wall_ns())):
         set_ttl(scene, scene.nodes[0], None)
     assert not over
     assert not has_expired(scene, old_ms)

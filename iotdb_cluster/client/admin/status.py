@@ -131,6 +131,8 @@ class ClusterStatus:
     """True if every group keeps a majority without any one zone, provided that all other nodes run."""
     zone_verdict: str | None = None
     """The same in words, with the zones."""
+    expiry_delay_s: int = 0
+    """How far expiry is behind the clock, after a jump or a time without power."""
 
     @property
     def can_write(self) -> bool:
@@ -248,6 +250,7 @@ def status_of(survey: Survey) -> ClusterStatus:
         problems=find_problems(survey),
         survives_zone_loss=survives_zone_loss(survey),
         zone_verdict=verdict(survey),
+        expiry_delay_s=max(0, survey.newest.clock.ahead_ms) // 1_000,
     )
 
 

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.controllers.agreed_time import AgreedClock
+from iotdb_cluster.controllers.guarded_time import without_jumps_ns
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of, has_ttl
 from iotdb_cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows, statement_of
@@ -93,7 +94,8 @@ class ContinuousQueryController:
             await self._report_led_groups()
         meta = self._cluster.member
         if meta is not None and meta.raft.is_leader:
-            await self._expiry_rounds.run_due(self._agreed_clock.estimate_ns(), after_step)
+            guarded_ns = without_jumps_ns(self._context, self._cluster, self._agreed_clock.estimate_ns())
+            await self._expiry_rounds.run_due(guarded_ns, after_step)
             for query in meta.state.continuous_queries.queries:
                 with suppress(RequestError):  # The step was not recorded, so it is repeated.
                     has_worked |= await self._advance(query)

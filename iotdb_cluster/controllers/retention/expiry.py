@@ -2,7 +2,7 @@
 
 Only the leader of a group looks at the time. It proposes entries that say up to which time a database has
 expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
-leader does not rely on its own clock alone: it asks the other nodes for the time.
+leader does not rely on its own clock alone: it asks the other nodes for the time, and leaves out recent jumps.
 
 A database that continuous queries or pipes read expires by `requests/continuous/guarded_expiry.py` instead.
 """
@@ -12,7 +12,7 @@ from collections.abc import Mapping
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.controllers.guarded_time import guarded_time_ns
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
@@ -109,7 +109,7 @@ class ExpiryController:
         time_ns = 0
         if cluster.state.ttls:
             try:
-                time_ns = await agreed_time_ns(context, cluster)
+                time_ns = await guarded_time_ns(context, cluster)
                 # A time to live may have been lifted meanwhile, and older points written.
                 await cluster.catch_up(Deadline.after(context.clock, context.settings.election_timeout_max_ms))
             except RequestError as error:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from functools import cache
 
-from iotdb_cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.controllers.guarded_time import guarded_time_ns
 from iotdb_cluster.controllers.retention.expiry import expiry_of, has_ttl
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.query.node_parts import NodeParts
@@ -36,7 +36,7 @@ class RunExpiry:
         """The expiry of each target. Ask after reading and after a catch-up, since expiry goes on."""
         node, copies = self._node, list(copies)
         state = node.cluster.ready_state()
-        by_ttl = expiry_of(state, await agreed_time_ns(node.context, node.cluster) if state.ttls else 0)
+        by_ttl = expiry_of(state, await guarded_time_ns(node.context, node.cluster) if state.ttls else 0)
         ttl_of = cache(lambda device: expired_for(device, by_ttl))
         awaited = {
             copy.path: state.database_of(copy.device)

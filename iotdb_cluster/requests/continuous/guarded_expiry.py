@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.controllers.guarded_time import guarded_time_ns
 from iotdb_cluster.controllers.retention.expiry import expire_plan, expiry_in, expiry_of, has_ttl, is_disk_low
 from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.errors import ChangeRunning, RequestError
@@ -167,8 +167,8 @@ class GuardedExpiries:
         return self._cluster.ready_state()
 
     async def _time_ns(self, state: MetaState, database: str) -> int:
-        """The agreed time. Without a time to live it does not matter, and is 0."""
-        return await agreed_time_ns(self._context, self._cluster) if has_ttl(state, database) else 0
+        """The guarded time. Without a time to live it does not matter, and is 0."""
+        return await guarded_time_ns(self._context, self._cluster) if has_ttl(state, database) else 0
 
     async def _has_low_disk(self, state: MetaState, database: str) -> bool:
         """True if a replica of the database, of those that respond, is about to run out of disk space."""

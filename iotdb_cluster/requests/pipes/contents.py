@@ -9,6 +9,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.checksums import digests_of
+from iotdb_cluster.controllers.guarded_time import without_jumps_ns
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
@@ -106,7 +107,9 @@ async def digests(call: PipeCall, request: DigestRequest) -> DigestResponse:
             break
     # Expiry goes on during the scan, and so may a DROP.
     state = await call.state_with(database)
-    by_ttl = expiry_in(database.path, expiry_of(state, call.node.agreed_time_ns()))
+    # The sender skips the points that the centre would refuse. So a jump of the clock must not count.
+    guarded_ns = without_jumps_ns(call.node.context, call.node.cluster, call.node.agreed_time_ns())
+    by_ttl = expiry_in(database.path, expiry_of(state, guarded_ns))
     deleted = _relative(database, _deleted_in(state, database.path, by_ttl))
     refused = _relative(database, by_ttl)
     return DigestResponse(tuple(by_scope), is_complete, deleted, refused)

@@ -14,6 +14,7 @@ from iotdb_cluster.errors import (
 from iotdb_cluster.payloads.entries import encode_close_file
 from iotdb_cluster.query.context import CONSISTENCY_STRONG
 from iotdb_cluster.requests.pipes.statements import warning_of_holding_pipes
+from iotdb_cluster.requests.statements.clock import warning_of_ignored_jump
 from iotdb_cluster.requests.statements.continuous_queries import warning_of_waiting_expiry
 from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.requests.statements.short_ttls import short_ttl_warnings
@@ -26,7 +27,7 @@ from iotdb_cluster.types.entries import CloseFile
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.patterns import BELOW, Pattern
-from iotdb_cluster.types.plans import PlanKind
+from iotdb_cluster.types.plans import FOR_EVER, PlanKind
 from iotdb_cluster.types.ttl_rules import check_rule
 
 _LONGEST_DATABASE = 64
@@ -161,6 +162,8 @@ class DatabaseStatements:
             self._update.warn(warning)
 
     async def _warn_of_ttl(self, statement: sql.SetTtl) -> None:
+        if statement.ttl_ms != FOR_EVER and statement.database not in self._created:
+            self._update.warn(warning_of_ignored_jump(self._node))
         if warning := unit_warning(statement, self._rules):
             self._update.warn(warning)
         if statement.database not in self._created:

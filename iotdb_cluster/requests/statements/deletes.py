@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import PathNotFound
+from iotdb_cluster.requests.statements.clock import check_now_for_delete
 from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import statements as sql
@@ -22,6 +23,8 @@ class DeleteStatements:
         """The results of `_targets` that mean one series."""
 
     async def delete_points(self, statement: sql.DeleteData) -> None:
+        if statement.uses_now:
+            check_now_for_delete(self._node)
         if statement.first > statement.last:
             self._update.warn("no time fulfils the condition, so nothing was deleted")
             return

@@ -15,6 +15,7 @@ from iotdb_cluster.requests.pipes.statements import change_pipe
 from iotdb_cluster.requests.refusals import record_refusals
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
+from iotdb_cluster.requests.statements.clock import accept_clock
 from iotdb_cluster.requests.statements.continuous_queries import ContinuousQueryChanges, warning_of_dropped_user
 from iotdb_cluster.requests.statements.databases import DatabaseStatements
 from iotdb_cluster.requests.statements.deletes import DeleteStatements
@@ -37,6 +38,7 @@ _AUDITED = (
     | sql.DropDatabases
     | sql.SetTtl
     | sql.UnsetTtl
+    | sql.AcceptClock
     | sql.DropJob
     | sql.DropPipe
     | sql.ClearPipeLosses
@@ -120,6 +122,8 @@ class UpdateExecutor:
                 await self._databases.set_ttl(statement)
             case sql.UnsetTtl(path):
                 await self._databases.unset_ttl(path)
+            case sql.AcceptClock():
+                await accept_clock(update, statement)
             case sql.CreateTimeseries():
                 await SeriesStatements(update).create(statement)
             case sql.AlterTimeseries():

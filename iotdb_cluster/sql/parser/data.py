@@ -125,7 +125,7 @@ def delete(reader: Reader) -> DeleteData:
     where = condition(reader)
     span = time_span(where)
     if span is not None:
-        return DeleteData(patterns, *span)
+        return DeleteData(patterns, *span, uses_now=reader.has_read_now)
     if reader.is_2020:
         problem = f"the condition of DELETE {TIME_SPAN_ONLY}"
     elif paths_in(where):

@@ -62,6 +62,7 @@ class Reader:
         self.is_strict = source.rules.is_strict
         self.is_continuous = False
         """True in a continuous query, whose GROUP BY has no range of times."""
+        self.has_read_now = False
         self.position = 0
         """The index of the next token."""
         self.tokens, self._invalid = split(source.text, source.rules)
@@ -231,6 +232,7 @@ class Reader:
             time = self._date(self.take())
         elif token.key == "NOW" and self.peek(1).key == "(":
             self.expect("NOW", "(", ")")
+            self.has_read_now = True
             time = source.now
         else:
             return None

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from iotdb_cluster.client.admin.health import (
+    clock_checks,
     cluster_checks,
     disk_checks,
     file_checks,
@@ -62,6 +63,8 @@ CHECKS = (
     Check("certificate_expired", Severity.FAULT, node_checks.certificate_expired),
     Check("move_stuck", Severity.FAULT, move_checks.stuck),
     Check("purge_stuck", Severity.FAULT, group_checks.purge_stuck),
+    Check("clock_jumped", Severity.WARNING, clock_checks.jumped),
+    Check("clock_behind", Severity.WARNING, clock_checks.behind),
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
     Check("process_failing", Severity.WARNING, node_checks.process_failing),
     Check("file_rewritten", Severity.WARNING, file_checks.rewritten),

@@ -1,0 +1,34 @@
+"""Problems of the time of day on which the nodes agree."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, duration_text
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.datetimes import utc_text
+
+
+def jumped(survey: Survey) -> Iterator[Finding]:
+    clock = survey.newest.clock
+    if not clock.has_unusual_jump:
+        return
+    if clock.ignored_for_ms:
+        effect = f"ignores that for {duration_text(clock.ignored_for_ms / 1_000)} more, and then catches up gradually"
+    else:
+        effect = "is catching up with it, and deletes points faster than usual"
+    yield about_cluster(
+        f"The clock has jumped ahead, or the cluster was off for long: the clock shows {utc_text(clock.time_ms)}, "
+        f"which is {duration_text(clock.ahead_ms / 1_000)} later than the time that expiry uses. Expiry {effect}. "
+        "If the clock is wrong, correct it. If it is right, wait, or run ACCEPT CLOCK, which first says what it would "
+        "delete."
+    )
+
+
+def behind(survey: Survey) -> Iterator[Finding]:
+    clock = survey.newest.clock
+    if clock.is_far_behind:
+        yield about_cluster(
+            f"The clock shows {utc_text(clock.time_ms)}, but it has shown {utc_text(clock.time_ms - clock.ahead_ms)} "
+            "before. If it is wrong now, correct it: points without a timestamp get this time, and a TTL may delete "
+            "them after the correction. If it is right now, run ACCEPT CLOCK, so that expiry is safe from the next "
+            "jump."
+        )
