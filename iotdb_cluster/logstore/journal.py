@@ -19,6 +19,7 @@ import structlog
 from iotdb_cluster.errors import Fault, StorageFailure
 from iotdb_cluster.logstore.group_log import GroupLog, RecoveredGroup
 from iotdb_cluster.logstore.journal_reader import Recovered, read_journal, verify_segment
+from iotdb_cluster.logstore.newest_segment import note_newest
 from iotdb_cluster.logstore.paths import TEMPORARY_SUFFIX
 from iotdb_cluster.logstore.records import (
     CommitIndexRecord,
@@ -148,6 +149,7 @@ class Journal:
         """Files of removed segments. New segments overwrite them, which makes their syncs faster."""
         self._damaged_up_to = 0
         """The segments up to this one must go, because it is damaged."""
+        self._noted_newest = 0
 
     def recover(self) -> dict[GroupId, RecoveredGroup]:
         """Read all groups, including dropped ones, cut off a half-written tail, and open the log for writing."""
@@ -269,6 +271,7 @@ class Journal:
             self._guarded(self._write_last_mark)
             self._guarded(self._writer.file.cut)
             self._guarded(self._free_space)
+            self._guarded(self._note_newest)
         self._writer.file.close()
         self._failed = True
 
@@ -423,8 +426,16 @@ class Journal:
             writer.sync()
         elif not is_quiet and self._small_batches >= FILL_AFTER_BATCHES:
             self._fill_ahead()
+        self._note_newest()
         self._quiet_at = self._current.end.length
         return self._oldest_should_go(is_quiet=is_quiet)
+
+    def _note_newest(self) -> None:
+        """Let a start notice if the newest segment is gone."""
+        sequence = self._current.header.sequence
+        if sequence != self._noted_newest and supports(self.format, Feature.NEWEST_SEGMENT) and self._has_room_for(0):
+            note_newest(self._disk, self._directory, sequence)
+            self._noted_newest = sequence
 
     def _fill_ahead(self) -> None:
         """Keep zeros after the end of the newest segment, so that small batches do not grow its file.

@@ -17,7 +17,7 @@ def noted_newest(disk: Disk, directory: str) -> int:
 
 
 def note_newest(disk: Disk, directory: str, sequence: int) -> None:
-    """Record that this segment exists. That needs no free block on the disk."""
+    """Record that this segment exists."""
     noted = noted_newest(disk, directory)
     if not noted:
         disk.append(_path(directory, sequence)).close()

@@ -96,6 +96,8 @@ class Feature(Enum):
 
     PIPE_NOTES = FORMAT_7, "the protected and the left-out series of a pipe, and more causes of its losses"
 
+    NEWEST_SEGMENT = FORMAT_7, "files that name the newest segment of a log"
+
     SCAN_CLAUSES = FORMAT_7, "scans of devices with conditions, limits and aggregates"
 
     def __init__(self, first_format: int, description: str) -> None:

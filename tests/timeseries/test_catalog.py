@@ -81,3 +81,11 @@ def test_the_new_schema_file_lacks_the_series_that_are_created_during_its_flush(
     assert bench.opened().find("root.sg.d.later") is None
     bench.flush()
     assert bench.opened().find("root.sg.d.later") is not None
+
+
+def test_every_flipped_bit_in_the_first_line_of_a_manifest_is_damage(bench):
+    """No checksum covers that line, and a greater version would make the node ask for a later release."""
+    for bit in range(8 * bench.disk.read(MANIFEST).index(b"\n")):
+        bench.disk.flip(MANIFEST, bit // 8, 1 << bit % 8)
+        assert_refused_unchanged(bench, "manifest")
+        bench.disk.flip(MANIFEST, bit // 8, 1 << bit % 8)

@@ -1,7 +1,6 @@
 """Data files: others open them as they are, damage is refused by name, and nothing is left over."""
 
 import errno
-import re
 from contextlib import suppress
 from itertools import product
 from pathlib import Path
@@ -14,7 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from iotdb_cluster.errors import Corruption, FileDamaged, ReleaseTooOld, StorageFailure
+from iotdb_cluster.errors import Corruption, FileDamaged, StorageFailure
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.timeseries.jobs.check import damage_in
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
@@ -393,10 +392,6 @@ def test_every_flipped_byte_of_a_manifest_is_noticed(bench: Any) -> None:
     for place in range(len(whole)):
         bench.disk.files[path] = bytearray(whole)
         bench.disk.files[path][place] ^= 1 << place % 8
-        if re.search(rb'"version": [3-9],', bench.disk.files[path]):
-            with pytest.raises(ReleaseTooOld, match=path):
-                bench.opened()
-            continue
         with pytest.raises(Corruption, match=f"{path}, offset 0: "):
             bench.opened()
         assert [path] == [found.path for found in damage_in(bench.disk, DIRECTORY)]

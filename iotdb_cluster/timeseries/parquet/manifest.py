@@ -20,9 +20,10 @@ from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED, Deletion
 from iotdb_cluster.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.timeseries.schema.tree import Series, SeriesRun, schema_of
 from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
-from iotdb_cluster.types.formats import FORMAT_2, Feature, release_too_old, supports
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.paths import check_database, check_pattern
@@ -146,6 +147,8 @@ class Manifest:
         if stated[0] != MANIFEST_FORMAT or type(version) is not int or version < 1:
             raise MalformedInput("offset 0: not a manifest")
         if version > MANIFEST_VERSION:
+            if _names_known_format(body):
+                raise MalformedInput(f"offset 0: its format has no manifests of version {version}")
             raise UnknownVersion(f"a manifest of version {version}")
         if stated[2:] != (zlib.crc32(body), len(body)):
             raise MalformedInput(f"offset {len(line) + 1}: the checksum or length is wrong")
@@ -174,13 +177,21 @@ class Manifest:
         yield "]}\n"
 
 
+def _names_known_format(body: bytes) -> bool:
+    """No checksum covers the version of a manifest. But a later version would come with a later format."""
+    try:
+        return _number(json.loads(body)["format"]) <= NEWEST_FORMAT
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return False
+
+
 def load_manifest(disk: Disk, directory: str) -> Manifest | None:
     """The manifest of a group's directory, or None. Raise `Corruption` or `ReleaseTooOld`."""
     path = f"{directory}/{MANIFEST_FILE}"
     if not disk.exists(path):
         return None
     try:
-        return Manifest.decode(disk.read(path))
+        return Manifest.decode(read_stored(disk, path))
     except UnknownVersion as error:
         raise release_too_old(f"{path} is {error.message}") from error
     except MalformedInput as error:
