@@ -198,6 +198,7 @@ struct ScanGroupRequest {
   7: required i32 slot_count
   8: required string consistency
   9: required i64 deadline_ms
+  10: optional binary whole_scan  // since format 7, as in queryDevices; it replaces `scan`, which then has no devices
 }
 
 /** Since format 6: the changed times of a database that a data group has yet to report to the meta group. */
@@ -642,6 +643,9 @@ service ClientExtension extends rpc.TSIService {
    * the devices that were not read, and first for the last one of the page if that has a time to resume at.
    */
   ScanAnswer scanDevices(1: i64 sessionId, 2: DeviceScan scan)
+
+  // Like scanDevices, but from format 7 on the scan may have a condition, a limit or an aggregation (payloads.md).
+  ScanAnswer queryDevices(1: i64 sessionId, 2: binary scan)
 
   /**
    * From format 6 on, for the sender of a pipe. Each one may be repeated. docs/internals/pipes.md says what they do, and

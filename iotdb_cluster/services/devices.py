@@ -1,12 +1,12 @@
 """The calls of the client port that list and scan many devices (extension, since format 5)."""
 
-from collections.abc import Sequence
-
+from iotdb_cluster.payloads.device_scans import decode_scan
 from iotdb_cluster.payloads.devices import encode_devices, encode_page
 from iotdb_cluster.query.context import QueryTooLarge
 from iotdb_cluster.query.scan.device_kinds import list_devices, schema_version
-from iotdb_cluster.query.scan.devices import ReadGrants, check_scan, scan_devices
+from iotdb_cluster.query.scan.devices import ReadGrants, scan_devices
 from iotdb_cluster.query.scan.routes import RouteFinder
+from iotdb_cluster.query.scan.scan_checks import check_scan
 from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.requests.sessions import Session
@@ -40,28 +40,35 @@ class DeviceService:
         return structs.DevicesAnswer(status=status(), devices=data)
 
     async def scan_devices(self, session_id: int, request: structs.DeviceScan, session: Session) -> structs.ScanAnswer:
-        scan = scan_of(request)
+        return await self._scan(scan_of(request), session)
+
+    async def query_devices(self, session_id: int, request: bytes, session: Session) -> structs.ScanAnswer:
+        return await self._scan(decode_scan(request), session)
+
+    async def _scan(self, scan: DeviceScan, session: Session) -> structs.ScanAnswer:
         check_scan(scan)
-        finder, grants = await self._begin(session)
-        offered, page = await scan_devices(finder, scan, grants)
+        finder, grants = await self._begin(session, Feature.SCAN_CLAUSES if scan.has_clauses else Feature.DEVICE_SCANS)
+        scanned = await scan_devices(finder, scan, grants)
         return structs.ScanAnswer(
             status=status(),
-            positions=offered[: len(page.counts)],
-            page=encode_page(page),
-            isFull=len(page.counts) < len(offered) or page.resume is not None,
+            positions=scanned.positions[: len(scanned.page.counts)],
+            page=encode_page(scanned.page),
+            isFull=scanned.is_full,
         )
 
-    async def _begin(self, session: Session) -> tuple[RouteFinder, ReadGrants | None]:
+    async def _begin(
+        self, session: Session, feature: Feature = Feature.DEVICE_SCANS
+    ) -> tuple[RouteFinder, ReadGrants | None]:
         context = self._statements.new_context(session)
         context.is_abandoned = session.is_abandoned
         context.take_turns(self._node.context.admission, session.user)
         finder = RouteFinder(self._node, context)
-        (await finder.sync_meta()).require(Feature.DEVICE_SCANS)
+        (await finder.sync_meta()).require(feature)
         permissions = Permissions(self._node, session)
         return finder, None if permissions.is_unlimited else ReadGrants(permissions.places(READ_TIMESERIES))
 
 
-def scan_of(request: structs.DeviceScan, readable: Sequence[str] | None = None) -> DeviceScan:
+def scan_of(request: structs.DeviceScan) -> DeviceScan:
     return DeviceScan(
         devices=[stored_path(device) for device in request.devices],
         measurements=None if request.measurements is None else frozenset(stored_nodes(request.measurements)),
@@ -69,5 +76,4 @@ def scan_of(request: structs.DeviceScan, readable: Sequence[str] | None = None) 
         last=request.last,
         rows=ordinal(RowChoice, request.rows, "choice of rows"),
         resume=request.resume,
-        readable=None if readable is None else frozenset(readable),
     )

@@ -352,6 +352,7 @@ class ScanGroupRequest(_Struct):
     slot_count: int
     consistency: str
     deadline_ms: int
+    whole_scan: bytes | None = ...
 
 class SchemaVersionAnswer(_Struct):
     status: TSStatus

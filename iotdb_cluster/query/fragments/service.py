@@ -28,9 +28,10 @@ from iotdb_cluster.query.remote.aggregate_bytes import MAX_CELLS, encode_aggrega
 from iotdb_cluster.query.remote.last_point_bytes import encode_last_points
 from iotdb_cluster.query.remote.listing_bytes import decode_listing, encode_rows
 from iotdb_cluster.query.result_bytes import packed_rows
-from iotdb_cluster.query.scan.devices import check_scan, read_page
+from iotdb_cluster.query.scan.devices import read_page
 from iotdb_cluster.query.scan.listings import held_rows
 from iotdb_cluster.query.scan.row_scan import skip_unmatched
+from iotdb_cluster.query.scan.scan_checks import check_scan
 from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable, slots_here
 from iotdb_cluster.query.scan.sources import LocalRows, batch_rows, open_held_devices
 from iotdb_cluster.replication.runtime import unknown_group

@@ -17,7 +17,6 @@ from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import ScanRequest
 from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
 from iotdb_cluster.query.scan.routes import RouteFinder
-from iotdb_cluster.query.scan.scan_checks import check_scan as check_scan  # noqa: PLC0414
 from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable
 from iotdb_cluster.timeseries.read.page_reader import PageLimits, empty_page
 from iotdb_cluster.types.bounded_cache import BoundedCache

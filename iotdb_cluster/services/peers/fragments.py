@@ -1,13 +1,14 @@
 """The calls between nodes for queries: `RemoteFragments` asks, `FragmentService` answers."""
 
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any, Protocol
 
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.partition.slots import SLOT_COUNT
 from iotdb_cluster.payloads.backlogs import encode_backlog, read_backlog
+from iotdb_cluster.payloads.device_scans import decode_scan, encode_scan
 from iotdb_cluster.payloads.devices import decode_page, encode_page
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
 from iotdb_cluster.payloads.reader import read_all
@@ -76,7 +77,8 @@ class RemoteFragments:
         struct = structs.ScanGroupRequest(
             header=self._header(request.group),
             database=request.database,
-            scan=_scan_struct(request.scan),
+            scan=_scan_struct(replace(request.scan, devices=[]) if request.scan.has_clauses else request.scan),
+            whole_scan=encode_scan(request.scan) if request.scan.has_clauses else None,
             readable=None if readable is None else sorted(readable),
             max_cells=request.max_cells,
             slots=request.slots,
@@ -208,10 +210,11 @@ class FragmentService:
         return structs.FindSeriesAnswer(schemas=answer.found, schema_version=answer.schema_version)
 
     async def scan_group(self, request: structs.ScanGroupRequest, caller: Caller) -> bytes:
+        scan = scan_of(request.scan) if request.whole_scan is None else decode_scan(request.whole_scan)
         asked = ScanRequest(
             *_read(request),
             database=request.database,
-            scan=scan_of(request.scan, request.readable),
+            scan=replace(scan, readable=None if request.readable is None else frozenset(request.readable)),
             max_cells=request.max_cells,
             slots=request.slots,
             slot_count=max(request.slot_count, SLOT_COUNT),
@@ -287,7 +290,7 @@ def _read(request: _ReadStruct) -> tuple[GroupId, str, int]:
 def _scan_struct(scan: DeviceScan) -> structs.DeviceScan:
     measurements = None if scan.measurements is None else sorted(scan.measurements)
     return structs.DeviceScan(
-        devices=scan.devices,
+        devices=list(scan.devices),
         measurements=measurements,
         first=scan.first,
         last=scan.last,

@@ -7,17 +7,20 @@ from random import Random
 import numpy as np
 import pytest
 
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.columns import scan_progress
-from iotdb_cluster.errors import RequestError, SlotMoving, ValueRefused
+from iotdb_cluster.errors import RequestError, SlotMoving, Unsupported, ValueRefused
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.plan import by_device, planner
 from iotdb_cluster.query.scan import devices as device_scans
 from iotdb_cluster.query.scan import listings, series_runs, sources
-from iotdb_cluster.types.devices import DeviceKind
-from iotdb_cluster.types.formats import FORMAT_4
+from iotdb_cluster.types.devices import DeviceKind, DeviceScan, MeasurementTest, RowChoice, RowLimit
+from iotdb_cluster.types.formats import FORMAT_4, FORMAT_6
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType, LogicalType
 from tests.nodes.asking import rows
+from tests.timeseries.scan_oracle import check_answer, rows_in, with_random_clauses
 
 DEVICES = 24
 
@@ -283,3 +286,52 @@ def test_show_timeseries_has_the_same_rows_by_column(trio, sessions, fleet, new_
                 one_by_one = rows(each, f"SHOW TIMESERIES {pattern} LIMIT 1000")
                 assert one_by_one
                 assert one_by_one == rows(each, f"SHOW TIMESERIES {pattern}")
+
+
+def stored_cells(cells):
+    types = {"a": DataType.INT64, "b": DataType.DOUBLE, "c": DataType.TEXT}
+    return {
+        place: {(name, types[name]): value.encode() if name == "c" else value for name, value in row.items()}
+        for place, row in cells.items()
+    }
+
+
+def check_random_scans(session, paths, cells, random):
+    for _ in range(40):
+        times = random.choice([(LEAST_TIME, GREATEST_TIME), (3, 8)])
+        scan = DeviceScan(random.sample(paths, len(paths) - 2), None, *times, RowChoice.ALL)
+        scan = with_random_clauses(random, scan, cells)
+        check_answer(scan, cells, [row for each in session.query_devices(scan) for row in rows_in(each.devices, each)])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page_cells", [40, 1 << 20])
+def test_scans_with_clauses_agree_with_the_rows_at_each_node(trio, fleet, page_cells, monkeypatch):
+    monkeypatch.setattr(device_scans, "PAGE_CELLS", page_cells)
+    paths = ["root.nowhere.d", *sorted({device for device, _ in fleet})]
+    random = Random(page_cells)
+    for node in trio:
+        with InternalSession([node.client_address]) as session:
+            check_random_scans(session, paths, stored_cells(fleet), random)
+
+
+@pytest.mark.slow
+def test_clauses_see_only_readable_series(trio, sessions, fleet):
+    paths = sorted({device for device, _ in fleet if "`" not in device})
+    sessions[0].execute("CREATE USER counter 'counter-secret'")
+    sessions[0].execute(f"GRANT READ_DATA ON {', '.join(f'{path}.b' for path in paths)} TO USER counter")
+    cells = stored_cells(with_values(only(fleet, "b")))
+    by_other_series = DeviceScan(paths, None, 0, 99, RowChoice.ALL, condition=((MeasurementTest("a"),),))
+    with InternalSession([trio[1].client_address], "counter", "counter-secret") as user:
+        check_random_scans(user, paths, cells, Random(0))
+        assert [] == list(user.query_devices(by_other_series))
+
+
+def test_clauses_are_refused_before_format_7_but_plain_rows_are_not(trio, fleet, monkeypatch):
+    require = MetaState.require
+    monkeypatch.setattr(MetaState, "require", lambda state, feature: require(replace(state, format=FORMAT_6), feature))
+    scan = DeviceScan(sorted({device for device, _ in fleet}), None, 0, 99, RowChoice.ALL)
+    with InternalSession([trio[0].client_address]) as session:
+        assert fleet == cells_in(session.query_devices(scan))
+        with pytest.raises(Unsupported, match="finish the upgrade"):
+            next(session.query_devices(replace(scan, limit=RowLimit(1, is_newest=True))))
