@@ -31,7 +31,7 @@ from iotdb_cluster.payloads.snapshots import encode_file_snapshot
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.raft.events import Event, Received, SnapshotInstalled
-from iotdb_cluster.raft.messages import AppendRequest
+from iotdb_cluster.raft.messages import AppendRequest, Heartbeat
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.replication.waiting import NotLeader, Outcome, Proposal
@@ -242,6 +242,8 @@ class DataGroupMember(RaftMember):
 
     def _is_refused(self, event: Received) -> bool:
         if not isinstance(event.message, AppendRequest):
+            if isinstance(event.message, Heartbeat):
+                self.room.note_leader_commit(event.message.commit_index, self.context.clock.now_ms())
             return False
         refusal = self.room.refuses(event.message) or self.moves.lacks_files(event.message)
         if refusal is None:

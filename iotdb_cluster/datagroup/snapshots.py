@@ -15,6 +15,7 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.datagroup.room import DiskRoom
 from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, MalformedInput, OutcomeUnknown, UnknownGroup
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
@@ -56,6 +57,7 @@ class Member(Protocol):
     header: Node | None
     raft: Raft
     store: GroupStore
+    room: DiskRoom
     is_closed: bool
 
     def flush_soon(self) -> None:
@@ -267,13 +269,16 @@ class SnapshotReceiver:
             if other != STAGED_SNAPSHOT:
                 member.store.discard_staged(other)
         directory = member.store.stage_directory(STAGED_SNAPSHOT)
-        return await pull_snapshot(self._context, member.group, image, manifest, directory)
+        # After deletions, a snapshot is smaller than the files that it replaces. Then it is the way out of a full disk.
+        frees_space = sum([file.size for file in manifest.files]) < member.store.file_bytes
+        granted_bytes = member.room.bytes_to_catch_up() if frees_space else 0
+        return await pull_snapshot(self._context, member.group, image, manifest, directory, granted_bytes)
 
 
-def make_room(context: Context, manifest: Manifest, directory: str) -> None:
+def make_room(context: Context, manifest: Manifest, directory: str, granted_bytes: int = 0) -> None:
     """Remove pulled files that a snapshot does not need. Raise `DiskNearlyFull` unless all others fit, too.
 
-    Half of the reserve must stay free.
+    Half of the reserve must stay free, unless the files fit into `granted_bytes`.
     """
     disk = context.disk
     needed_names = {staged_name(file) for file in manifest.files}
@@ -285,6 +290,8 @@ def make_room(context: Context, manifest: Manifest, directory: str) -> None:
             disk.remove(f"{directory}/{name}")
     needed = sum(file.size for file in manifest.files) - here
     free = disk.free_bytes() - context.settings.disk_reserve_mb * MIB // 2
+    if granted_bytes:
+        free = max(free, granted_bytes)
     if needed > free:
         raise DiskNearlyFull(
             f"a snapshot needs {needed // MIB} MB more, but only {max(0, free) // MIB} MB may be used: make room"
@@ -292,10 +299,10 @@ def make_room(context: Context, manifest: Manifest, directory: str) -> None:
 
 
 async def pull_snapshot(
-    context: Context, group: GroupId, image: DataSnapshot, manifest: Manifest, directory: str
+    context: Context, group: GroupId, image: DataSnapshot, manifest: Manifest, directory: str, granted_bytes: int = 0
 ) -> Mapping[str, str]:
     """Pull the files that are not in `directory` yet. Return the path of each by database and name."""
-    make_room(context, manifest, directory)
+    make_room(context, manifest, directory, granted_bytes)
     expected = {file.directory_path: file for file in manifest.files}
     paths = {name: f"{directory}/{staged_name(file)}" for name, file in expected.items()}
     if len(set(paths.values())) < len(paths):

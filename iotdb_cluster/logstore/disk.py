@@ -9,11 +9,13 @@ import shutil
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, cast
 
 from iotdb_cluster.errors import StartRefused, StorageFailure
 from iotdb_cluster.logstore.paths import TEMPORARY_SUFFIX, checked_path
+from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
 from iotdb_cluster.types.disk import Bytes
 
 LOCK_FILE = "lock"
@@ -58,23 +60,33 @@ class RealAppendFile:
     Otherwise a second sync could succeed although the first one lost the pages (Rebello et al., USENIX ATC 2020).
     """
 
-    def __init__(self, path: str, descriptor: int, size: int) -> None:
+    def __init__(self, path: str, descriptor: int, size: int, ballast: Ballast) -> None:
         self._path = path
+        self._ballast = ballast
         self._descriptor = descriptor
         self._size = size
         self._filled_to = os.fstat(descriptor).st_size
         self._failed = False
 
     def write(self, data: Bytes) -> None:
-        self._guarded("write", lambda: _write_all(self._descriptor, data, self._size))
+        self._guarded("write", lambda: self._write_at(data, self._size))
         self._size += len(data)
+
+    def _write_at(self, data: Bytes, position: int) -> None:
+        write = partial(_write_all, self._descriptor, data, position)
+        if position + len(data) <= self._filled_to or not self._ballast.is_needed_for(len(data)):
+            write()
+            return
+        # A network file system may report the failure of an earlier write with this one. Repeating it would hide that.
+        os.fdatasync(self._descriptor)
+        self._ballast.with_room(write, len(data))
 
     def write_durably(self, data: Bytes) -> None:
         """Append all of `data` and sync it by one system call.
 
         Between two system calls this thread would wait for the interpreter lock.
         """
-        self._guarded("write", lambda: self._write_synced(data))
+        self._guarded("write", lambda: self._ballast.with_room(partial(self._write_synced, data), len(data)))
         self._size += len(data)
 
     def _write_synced(self, data: Bytes) -> None:
@@ -102,7 +114,7 @@ class RealAppendFile:
     def fill_ahead(self, count: int) -> None:
         """Space from `fallocate` would not do: the file system must record the first write to each block of it."""
         start = self._size + self.bytes_ahead()
-        self._guarded("write", lambda: _write_all(self._descriptor, bytes(count), start))
+        self._guarded("write", lambda: self._write_at(bytes(count), start))
         self._filled_to = start + count
 
     def cut(self) -> None:
@@ -153,6 +165,7 @@ class RealDisk:
 
     def __init__(self, root: Path, *, read_only: bool = False, foreign: re.Pattern[str] | None = None) -> None:
         self.root = root
+        self.ballast = Ballast(root)
         self._read_only = read_only
         self._lock: int | None = None
         if not read_only:
@@ -222,7 +235,7 @@ class RealDisk:
             is_new = not os.path.exists(full)
             if is_new:
                 self._make_directory(full.parent)
-            descriptor = os.open(full, _GROWING_FILE, 0o644)
+            descriptor = self.ballast.with_room(lambda: os.open(full, _GROWING_FILE, 0o644))
             try:
                 if is_new:
                     self._sync_directory(full.parent)
@@ -236,21 +249,21 @@ class RealDisk:
             except BaseException:
                 os.close(descriptor)
                 raise
-            return RealAppendFile(path, descriptor, size)
+            return RealAppendFile(path, descriptor, size, self.ballast)
 
     def reuse(self, old: str, new: str, data: Bytes) -> RealAppendFile:
         """Durably replace the beginning of a file that nobody needs any more by `data`, and give it a new name."""
         with _as_storage_failure("reuse", old):
             descriptor = os.open(self._writable("reuse", old), os.O_WRONLY | os.O_CLOEXEC)
             try:
-                _write_all(descriptor, data, 0)
+                self.ballast.with_room(lambda: _write_all(descriptor, data, 0), len(data))
                 os.fsync(descriptor)
                 if new != old:
                     self.rename(old, new)
             except BaseException:
                 os.close(descriptor)
                 raise
-            return RealAppendFile(new, descriptor, len(data))
+            return RealAppendFile(new, descriptor, len(data), self.ballast)
 
     def write_durably(self, path: str, data: Bytes) -> None:
         """Replace a file atomically: write a temporary file, sync, rename, sync the directory."""
@@ -258,13 +271,13 @@ class RealDisk:
         beside = full.with_name(full.name + TEMPORARY_SUFFIX)
         with _as_storage_failure("write", path):
             self._make_directory(full.parent)
-            descriptor = os.open(beside, _NEW_FILE, 0o644)
+            descriptor = self.ballast.with_room(lambda: os.open(beside, _NEW_FILE, 0o644))
             try:
-                _write_all(descriptor, data, 0)
+                self.ballast.with_room(lambda: _write_all(descriptor, data, 0), len(data))
                 os.fsync(descriptor)
             finally:
                 os.close(descriptor)
-            os.rename(beside, full)
+            self.ballast.with_room(lambda: os.rename(beside, full))
             self._sync_directory(full.parent)
 
     def rename(self, old: str, new: str) -> None:
@@ -272,7 +285,7 @@ class RealDisk:
         source, target = self._writable("rename", old), self._writable("rename", new)
         with _as_storage_failure("rename", old):
             self._make_directory(target.parent)
-            os.rename(source, target)
+            self.ballast.with_room(lambda: os.rename(source, target))
             self._sync_directory(target.parent)
             if source.parent != target.parent:
                 self._sync_directory(source.parent)
@@ -296,10 +309,9 @@ class RealDisk:
                 self._sync_directory(full.parent)
 
     def free_bytes(self) -> int:
-        """Bytes that an ordinary user may still write to this file system."""
+        """Bytes that an ordinary user may still write to this file system, and those of the ballast."""
         with _as_storage_failure("free bytes", str(self.root)):
-            found = os.statvfs(self.root)
-            return found.f_bavail * found.f_frsize
+            return self.ballast.free_bytes()
 
     def _at(self, path: str) -> Path:
         return self.root / checked_path(path)
@@ -314,7 +326,8 @@ class RealDisk:
         missing = [directory, *directory.parents]
         for level in reversed(missing[: missing.index(self.root)]):
             if not level.is_dir():
-                level.mkdir(0o700 if level == self.root / PRIVATE_DIRECTORY else 0o777, exist_ok=True)
+                mode = 0o700 if level == self.root / PRIVATE_DIRECTORY else 0o777
+                self.ballast.with_room(partial(level.mkdir, mode, exist_ok=True))
                 self._sync_directory(level.parent)
 
     def _sync_all(self, foreign: re.Pattern[str] | None) -> None:
@@ -345,6 +358,8 @@ class RealDisk:
             owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(descriptor)
             raise StartRefused(f"the directory {self.root} is in use by process {owner}") from error
+        if self.ballast.is_needed_for(0):
+            self.ballast.give_up(SLACK_BYTES)
         os.ftruncate(descriptor, 0)
-        os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
+        self.ballast.with_room(lambda: os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0))
         return descriptor

@@ -189,6 +189,10 @@ class StoreState:
             self.schema.remove_database(path)
             self.journal.database_dropped(path)
             database = self.databases.pop(path)
+            self.active_bytes += database.active.settle()
+            self.active_bytes -= sum([block.size_bytes for block in database.active.blocks])
+            self.removable_bytes += database.file_bytes_within(LEAST_TIME, GREATEST_TIME)
+            self.deletes += 1
             # A flush that is running still writes the frozen points to files.
             self.has_dropped_files |= bool(database.files or database.frozen)
 
@@ -287,6 +291,8 @@ class StoreState:
                 table, deletions, clean = database.active, self.deletions.all(), self.next_deletion - 1
             rows = joined([without_deleted(block.rows, block.clean, deletions) for block in blocks])
             with self.lock:
+                if self.databases.get(path) is not database:
+                    continue  # It was dropped meanwhile, and its memory no longer counts.
                 grown = table.finish_join(blocks, rows, clean)
                 if table is database.active:
                     self.active_bytes += grown

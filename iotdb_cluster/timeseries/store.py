@@ -1,21 +1,23 @@
 """The points and series of one data group, in memory and on disk."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from math import inf
 
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, Corruption, FileDamaged, StorageGroupUnknown
 from iotdb_cluster.timeseries.jobs.check import current_manifest, verify_manifest
-from iotdb_cluster.timeseries.jobs.choice import Chooser, next_split, undamaged
+from iotdb_cluster.timeseries.jobs.choice import Choice, Chooser, next_split, undamaged
 from iotdb_cluster.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask, Job, StoreDirectory
 from iotdb_cluster.timeseries.jobs.format_1 import migrate
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_DIRECTORY, remove_leftovers
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
+from iotdb_cluster.timeseries.jobs.reclaim import Reclaim, Reclaimer, deleted_bytes
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
 from iotdb_cluster.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
@@ -43,7 +45,7 @@ from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves, own_files
 from iotdb_cluster.timeseries.store_reads import StoreReads
 from iotdb_cluster.types.buckets import Buckets, BucketSplit
-from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.disk import Disk, Wait, WaitingSpace
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex
@@ -81,9 +83,11 @@ class GroupStore(StoreReads):
         self._job: Job | None = None
         self._is_flush_requested = False
         self._chooser = Chooser(settings)
+        self._reclaimer = Reclaimer()
         self._compaction_room = inf
         self._needs_split = False
-        self._unneeded: set[str] = set()
+        self._unneeded: dict[str, int] = {}
+        """The files that only readers still need, with their sizes."""
         self._moves = StoreMoves(self._place)
 
     @classmethod
@@ -129,6 +133,26 @@ class GroupStore(StoreReads):
         return self._state.active_bytes + self._state.frozen_bytes
 
     @property
+    def flush_bytes(self) -> int:
+        """A flush writes no more than this for the points in memory. Usually it writes a tenth."""
+        return 2 * self.memory_bytes
+
+    @property
+    def file_bytes(self) -> int:
+        return sum([file.size for file, _ in self._indexed.values()])
+
+    @property
+    def has_new_deletions(self) -> bool:
+        """True if points were deleted or have expired, and no flush has counted them yet."""
+        state = self._state
+        return state.deletes > 0 or state.next_deletion > self._manifest.next_deletion
+
+    @property
+    def removable_bytes(self) -> int:
+        """The size of the files that the next flush drops whole."""
+        return min(self._state.removable_bytes, self.file_bytes)
+
+    @property
     def applied_points(self) -> int:
         """The points that came by the log since the start."""
         return self._state.applied_points
@@ -151,7 +175,7 @@ class GroupStore(StoreReads):
             empty_cells = sum([database.active.empty_cells for database in state.databases.values()])
             full |= 8 * empty_cells > self.memtable_limit_bytes
         is_worth = worth_bytes is not None and (state.removable_bytes > worth_bytes or state.has_dropped_files)
-        is_worth = is_worth or (worth_bytes == 0 and state.deletes > 0)
+        is_worth = is_worth or (worth_bytes == 0 and self.has_new_deletions)
         is_worth = is_worth or (worth_bytes is not None and bool(self.catalog.damage))
         return self._job is None and (full or (has_time and (is_worth or self._is_flush_requested)))
 
@@ -337,12 +361,7 @@ class GroupStore(StoreReads):
         """
         self._check_idle()
         self._compaction_room = most_bytes
-        state = self._state
-        # While a move is new, the manifest does not name its files yet.
-        named = {
-            path: database.files for path, database in state.databases.items() if self._moves.are_named(database.files)
-        }
-        usable = {path: undamaged(files, self._place.health.damaged) for path, files in named.items()}
+        usable = self._usable_files()
         settings, deletions = self._place.settings, self._manifest.deletions
         if only_splits:
             choice = next_split(usable, self._place.splits, most_bytes)
@@ -350,8 +369,45 @@ class GroupStore(StoreReads):
             choice = self._chooser.choose(
                 usable, settings, deletions, most_bytes, self._place.splits, may_fold=may_fold
             )
+        return None if choice is None else self._begin_chosen(choice, should_stop)
+
+    def begin_reclaim(self, reclaim: Reclaim, is_out_of_room: Callable[[], bool]) -> CompactionJob | None:
+        """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`."""
+        self._check_idle()
+        choice = self._reclaimer.choose(chain.from_iterable(self._usable_files().values()), reclaim)
         if choice is None:
             return None
+
+        def should_stop() -> bool:
+            if is_stopped := is_out_of_room():
+                self._reclaimer.note_stopped(choice)
+            return is_stopped
+
+        return self._begin_chosen(choice, should_stop)
+
+    def waiting_space(self, reclaim: Reclaim) -> Iterator[WaitingSpace]:
+        """The space of the deleted points that the last flush has counted. For any thread."""
+        with self._state.lock:
+            databases = [database.files for database in self._state.databases.values()]
+            pinned_bytes = sum(self._unneeded.values())
+        if pinned_bytes:
+            yield WaitingSpace(Wait.READERS, pinned_bytes)
+        for files in databases:
+            usable = undamaged(files, self._place.health.damaged)
+            yield from self._reclaimer.waiting(usable, reclaim)
+            if blocked_bytes := sum(map(deleted_bytes, files[: len(files) - len(usable)])):
+                yield WaitingSpace(Wait.DAMAGE, blocked_bytes)
+
+    def _usable_files(self) -> dict[str, Sequence[Indexed]]:
+        """The files that may be compacted. While a move is new, the manifest does not name its files yet."""
+        return {
+            path: undamaged(database.files, self._place.health.damaged)
+            for path, database in self._state.databases.items()
+            if self._moves.are_named(database.files)
+        }
+
+    def _begin_chosen(self, choice: Choice, should_stop: Callable[[], bool]) -> CompactionJob:
+        state = self._state
         owner = state.databases[choice.database]
         task = CompactionTask(self._manifest, choice)
         before = owner.files
@@ -388,13 +444,14 @@ class GroupStore(StoreReads):
         """Replace the current manifest by a new durable one. Remove files that only the old one names."""
         before = {**self._indexed, **self._moves.take_covered(manifest)}
         known = {**before, **added}
-        self._unneeded |= {*before, *self._manifest.paths} - {*manifest.paths}
+        unneeded = {*before, *self._manifest.paths} - {*manifest.paths}
         with self._state.lock:
+            self._unneeded |= {path: before[path][0].size if path in before else 0 for path in unneeded}
             self._indexed = {file.directory_path: known[file.directory_path] for file in manifest.files}
             self._manifest = manifest
         self._look_for_mixed_files()
         self._remove_unneeded()
-        remove = self._moves.remover(manifest, frozenset(self._indexed.keys() | self._unneeded))
+        remove = self._moves.remover(manifest, frozenset(self._indexed.keys() | self._unneeded.keys()))
         if remove is not None:
             self._submit(remove)
 
@@ -403,7 +460,8 @@ class GroupStore(StoreReads):
             while self._forgotten:
                 self._state.unpin(self._forgotten.popleft())
             free = sorted(path for path in self._unneeded if not self._state.pins[path])
-            self._unneeded.difference_update(free)
+            for path in free:
+                del self._unneeded[path]
         if free:
             self._submit(lambda: self._remove_files(free))
 
@@ -423,7 +481,7 @@ class GroupStore(StoreReads):
         """Release the files of a view or snapshot, and remove those that are no longer needed."""
         with self._state.lock:
             self._state.unpin(paths)
-            is_due = not self._unneeded.isdisjoint(paths)
+            is_due = not self._unneeded.keys().isdisjoint(paths)
         if is_due:
             self._remove_unneeded()
 

@@ -1,5 +1,8 @@
 """The interface of a disk, and when it is low on space. The simulator has its own implementation."""
 
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
 from typing import BinaryIO, Protocol
 
 Bytes = bytes | bytearray | memoryview
@@ -9,6 +12,43 @@ Bytes = bytes | bytearray | memoryview
 def low_disk_bytes(reserve_bytes: int) -> int:
     """With less free space, a disk is low: it still takes writes, but will soon reach its reserve."""
     return 2 * reserve_bytes
+
+
+class Wait(StrEnum):
+    """Why deleted points still take space."""
+
+    TURN = "turn"
+    """A flush or a compaction will free it soon."""
+    ROOM = "room"
+    """That job does not fit on the disk."""
+    SCATTERED = "scattered"
+    """They are too small a share of their file."""
+    READERS = "readers"
+    """A query, a backup or another node still reads their files."""
+    DAMAGE = "damage"
+    """Compaction leaves their files alone, because one of the database is damaged."""
+    LOG = "log"
+    """The replica refuses inserts from its leader, so the deletions after them have not arrived."""
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingSpace:
+    """The estimated space of deleted points. It may be 0 for deletions that no flush has counted yet."""
+
+    wait: str
+    """A value of `Wait`. A later release may report others."""
+    size_bytes: int = 0
+    missing_bytes: int = 0
+    """With `Wait.ROOM`: so much more free space lets the first job run."""
+
+
+def summed_by_wait(spaces: Iterable[WaitingSpace]) -> tuple[WaitingSpace, ...]:
+    sums: dict[str, WaitingSpace] = {}
+    for space in spaces:
+        known = sums.get(space.wait, WaitingSpace(space.wait, 0, space.missing_bytes))
+        missing = min(known.missing_bytes, space.missing_bytes)
+        sums[space.wait] = WaitingSpace(space.wait, known.size_bytes + space.size_bytes, missing)
+    return tuple(sums[wait] for wait in Wait if wait in sums)
 
 
 class AppendFile(Protocol):

@@ -18,6 +18,8 @@ DISK, DATA_DIRECTORY = "disk", "disk/node"
 SETTINGS = {
     "data_dir": DATA_DIRECTORY,
     "log_file": "",
+    # Each state after a cut holds a copy of the ballast.
+    "disk_reserve_mb": 2,
     # A few megabytes of points cause flushes, merges, new and reused log segments, and a log that a follower outruns.
     "memtable_limit_mb": 1,
     "segment_max_mb": 1,

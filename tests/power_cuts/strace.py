@@ -135,7 +135,7 @@ class _Translator:
                 return [Remove(path)]
             case ("fsync" | "fdatasync", _):
                 return [Sync(path)]
-            case ("ftruncate", _, size):
+            case ("ftruncate", _, size) | ("fallocate", _, "0", "0", size):
                 return [Resize(path, int(size))]
             case ("pwrite64", _, data, _, offset):
                 return [Write(path, int(offset), _written(data, call.result))]

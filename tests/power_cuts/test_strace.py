@@ -74,7 +74,7 @@ def test_a_write_continues_at_the_offset_of_its_descriptor():
         'link("/disk/a", "/disk/b") = 0',
         'symlink("a", "/disk/b") = 0',
         'truncate("/disk/a", 0) = 0',
-        "fallocate(3</disk/a>, 0, 0, 4096) = 0",
+        "fallocate(3</disk/a>, FALLOC_FL_PUNCH_HOLE, 0, 4096) = 0",
         "sync_file_range(3</disk/a>, 0, 0, SYNC_FILE_RANGE_WRITE) = 0",
         "copy_file_range(4</other>, NULL, 3</disk/a>, NULL, 5, 0) = 5",
         "mmap(NULL, 5, PROT_READ|PROT_WRITE, MAP_SHARED, 3</disk/a>, 0) = 0x7f23e8651000",

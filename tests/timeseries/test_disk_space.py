@@ -4,7 +4,15 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, ExpirePlan, SetStorageGroupPlan
+from iotdb_cluster.timeseries.jobs.reclaim import Reclaim
+from iotdb_cluster.types.disk import Wait
+from iotdb_cluster.types.plans import (
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    SetStorageGroupPlan,
+)
 from iotdb_cluster.types.schema import DataType
 from tests.timeseries.timeseries_model import create, read_all, tablet
 
@@ -178,3 +186,67 @@ def test_deletions_of_other_series_do_not_stay_for_ever(devices: Any) -> None:
     while devices.compact():
         pass
     assert 0 == waiting(devices)
+
+
+# -- on a disk that is low
+
+ROOMY = Reclaim(least_share=1 / 64, most_bytes=10**9)
+
+
+def reclaims(bench, reclaim, *, is_out_of_room=False):
+    job = bench.store.begin_reclaim(reclaim, lambda: is_out_of_room)
+    if job is not None:
+        job.run()
+        job.finish()
+    return job is not None
+
+
+def waits(bench, reclaim):
+    return [space.wait for space in bench.store.waiting_space(reclaim)]
+
+
+@pytest.mark.parametrize(("plan", "left"), [(DeletePlan(9, "root.sg.e"), 290), (ExpirePlan("root.sg", 9), 270)])
+def test_a_low_disk_gets_back_what_would_otherwise_wait(devices, plan, left):
+    devices.write(plan)
+    assert devices.store.wants_flush(worth_bytes=0)
+    devices.flush()
+    assert [Wait.TURN] == waits(devices, ROOMY)
+    assert reclaims(devices, ROOMY)
+    assert [left] == list(data_files(devices).values())
+    assert [] == waits(devices, ROOMY)
+    assert not devices.store.wants_flush(worth_bytes=0)
+
+
+def test_a_ttl_does_not_rewrite_the_oldest_file_for_each_expired_row(devices):
+    devices.write(ExpirePlan("root.sg", 0))
+    devices.flush()
+    assert not reclaims(devices, ROOMY)
+    assert [Wait.SCATTERED] == waits(devices, ROOMY)
+
+
+def test_a_rewrite_that_runs_out_of_room_changes_nothing_and_waits_for_more(devices):
+    devices.write(DeleteTimeseriesPlan("root.sg.*.s"))
+    devices.flush()
+    before = devices.files
+    tight = ROOMY._replace(most_bytes=devices.store.file_bytes - 100)
+    assert reclaims(devices, tight, is_out_of_room=True)
+    assert before == devices.files
+    assert not reclaims(devices, tight)
+    assert [(Wait.ROOM, 100)] == [(space.wait, space.missing_bytes) for space in devices.store.waiting_space(tight)]
+    assert reclaims(devices, ROOMY)
+
+
+def test_files_that_a_reader_holds_are_reported(devices):
+    size = devices.store.file_bytes
+    with devices.store_snapshot():
+        devices.write(DeletePlan(1000, "root.sg"))
+        devices.flush()
+        assert [(Wait.READERS, size)] == [
+            (space.wait, space.size_bytes) for space in devices.store.waiting_space(ROOMY)
+        ]
+    assert [] == waits(devices, ROOMY)
+
+
+def test_the_points_of_a_dropped_database_need_no_room_for_their_flush(devices):
+    devices.write(rows("d", *range(100, 200)), DeleteStorageGroupPlan("root.sg"))
+    assert 0 == devices.store.flush_bytes

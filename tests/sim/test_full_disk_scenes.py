@@ -1,0 +1,81 @@
+"""Deletions get through to replicas whose disks are full, although these refuse inserts."""
+
+from dataclasses import replace
+
+import pytest
+
+from iotdb_cluster.datagroup.room import STANDSTILL_MS
+from iotdb_cluster.types.disk import Wait
+from iotdb_cluster.types.sizes import MIB
+from tests.sim.cluster.spread_scene import SpreadScene
+
+pytestmark = pytest.mark.slow
+
+
+class FullScene(SpreadScene):
+    """Three nodes with one database, which has a data file on each."""
+
+    def _settings(self, number):
+        return replace(super()._settings(number), disk_reserve_mb=16)
+
+    def begin(self):
+        super().begin()
+        self.sql("FLUSH")
+        self.until(lambda: all(map(has_data_files, self.nodes)))
+        self.group = self.owner(self.database)
+        return self
+
+    def followers(self):
+        leader = self.leader(self.group)
+        return [node for node in self.nodes if node is not leader]
+
+    def leave_free(self, node, count):
+        node.disk.capacity_bytes = node.disk.used_bytes + count
+        self.member(node, self.group).room.measure()
+
+    def waits_of(self, node):
+        return [space.wait for space in self.member(node, self.group).flushing.waiting_space()]
+
+
+def has_data_files(node):
+    return any(path.endswith(".parquet") for path in node.disk.files())
+
+
+def test_an_insert_that_both_followers_refuse_does_not_block_the_log():
+    scene = FullScene().begin()
+    for node in scene.followers():
+        scene.leave_free(node, 4 * MIB)
+    scene.fill()
+    raft = scene.member(scene.leader(scene.group), scene.group).raft
+    assert raft.commit_index < raft.last_id.index
+
+    scene.run_ms(STANDSTILL_MS)
+    scene.sql(f"DELETE FROM {scene.database}.**")
+    scene.until(lambda: not any(map(has_data_files, scene.followers())))
+
+
+@pytest.mark.parametrize("log_keep_entries", [1_000, 2], ids=["by the log", "by a snapshot"])
+def test_a_follower_that_has_refused_inserts_gets_a_later_deletion(log_keep_entries):
+    scene = FullScene(log_keep_entries=log_keep_entries).begin()
+    full, _ = scene.followers()
+    scene.leave_free(full, 4 * MIB)
+    for _ in range(30):
+        scene.fill()
+    assert [Wait.LOG] == scene.waits_of(full)
+
+    scene.sql(f"DELETE FROM {scene.database}.**")
+    scene.until(lambda: not has_data_files(full))
+    scene.until(lambda: not scene.waits_of(full))
+
+
+def test_a_flush_that_does_not_fit_waits_and_says_so():
+    scene = FullScene(nodes=1).begin()
+    (node,) = scene.nodes
+    scene.leave_free(node, MIB // 2)
+    scene.sql(f"DELETE FROM {scene.database}.**")
+    scene.run_ms(5_000)
+    assert [Wait.ROOM] == scene.waits_of(node)
+
+    scene.leave_free(node, 2 * MIB)
+    scene.until(lambda: not has_data_files(node))
+    assert [] == scene.waits_of(node)
