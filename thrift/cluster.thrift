@@ -264,6 +264,7 @@ service TSMetaService extends RaftService {
    *   -3   the cluster has no node with this address
    *   -9   the cluster has no more nodes than replicas; this is checked before -3
    *   -10  no result yet, for example because another change is running: call again
+   * An exception says that a group would lose its majority, or that the data of a living node does not fit on the others.
    * A repeated call returns -1 while the node is leaving, and -3 or -9 once it is gone.
    * A call may take nearly `connection_time_out_ms`, 20 seconds by default.
    */

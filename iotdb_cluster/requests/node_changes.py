@@ -5,6 +5,7 @@ change is in the log, it does not depend on this node.
 """
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.errors import NotReady, RequestError, StatusCode
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import plan_of
@@ -27,6 +28,7 @@ from iotdb_cluster.replication.peers import (
     REJECT,
 )
 from iotdb_cluster.requests.audit import audited
+from iotdb_cluster.requests.removal_room import check_room
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
@@ -44,12 +46,18 @@ class NodeChanges:
     """
 
     def __init__(
-        self, context: Context, cluster: ClusterView, group_client: GroupClient, introductions: Introductions
+        self,
+        context: Context,
+        cluster: ClusterView,
+        group_client: GroupClient,
+        introductions: Introductions,
+        reachability: Reachability,
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._group_client = group_client
         self._introductions = introductions
+        self._reachability = reachability
 
     async def add(self, new: Node, address: str) -> tuple[int, PartitionTable | None]:
         """Add a node; returns the interface's answer, with the partition table once the node is in it."""
@@ -112,8 +120,11 @@ class NodeChanges:
             roster = self._cluster.state.roster
             if roster is None:
                 raise NotReady("this node does not know the partition table yet: ask again, or ask another node")
-            if target is None:
-                nodes = [node for node in roster.nodes if node.meta_address == (ip, meta_port)]
+            if target is not None and target.identifier in roster.leaving | roster.tombstones:
+                return AGREE
+            if not is_entered:
+                # Another removal may have come first, so each attempt checks the size again.
+                nodes = [target] if target else [node for node in roster.nodes if node.meta_address == (ip, meta_port)]
                 refusal = _refusal(roster, nodes)
                 if refusal is not None and is_current:
                     return refusal
@@ -122,18 +133,23 @@ class NodeChanges:
                     await self._cluster.catch_up(deadline)
                     is_current = True
                     continue
-                target = await self._choose(nodes, identifier, deadline)
-            if target.identifier in roster.leaving | roster.tombstones:
-                return AGREE
-            if not is_entered:
-                try:
-                    await self._enter("RemoveNode", target, remove_node_payload(target), address, deadline)
-                    is_entered = True
-                except RequestError as error:
-                    if error.code != StatusCode.STILL_EXECUTING_STATUS:
-                        raise
+                if target is None:
+                    target = await self._choose(nodes, identifier, deadline)
+                    continue
+                is_entered = await self._enter_removal(target, address, deadline)
             if not await self._wait(upcoming, deadline, Deadline.after(self._context.clock, RETRY_MS)):
                 return ASK_AGAIN
+
+    async def _enter_removal(self, target: Node, address: str, deadline: Deadline) -> bool:
+        """False if another change is in the way. The meta log then shows whether to wait, or which code to return."""
+        try:
+            await check_room(self._context, self._reachability, self._cluster.state, target)
+            await self._enter("RemoveNode", target, remove_node_payload(target), address, deadline)
+        except RequestError as error:
+            if error.code not in (StatusCode.STILL_EXECUTING_STATUS, StatusCode.METADATA_ERROR):
+                raise
+            return False
+        return True
 
     async def set_replicas(self, count: int, address: str) -> None:
         """Log how many members each data group should have. Raises why that can't be changed now."""

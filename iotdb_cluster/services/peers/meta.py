@@ -21,7 +21,9 @@ class MetaService(RaftService):
     def __init__(self, parts: ClusterPorts) -> None:
         super().__init__(parts, Port.META)
         node = parts.node
-        self._changes = NodeChanges(node.context, node.cluster, node.group_client, parts.introductions)
+        self._changes = NodeChanges(
+            node.context, node.cluster, node.group_client, parts.introductions, parts.reachability
+        )
 
     async def add_node(self, struct: structs.Node, caller: Caller) -> structs.AddNodeResponse:
         """Add a node. The answer has the partition table once the node is in it."""
