@@ -126,7 +126,9 @@ class OwnMembership:
         if self._cluster.state.nodes == (self._context.me,):
             # The copy is from a time when this node was alone. So it is its own majority, and would acknowledge writes
             # after each start, until it hears a member.
-            why = lone_copy_remedy(why, self._settings.data_dir)
+            why = lone_copy_remedy(
+                f"{peer.node} refuses this node: its directory is an old copy", self._settings.data_dir
+            )
             if supports(self._identity.current.format, Feature.LOG_CHECKS):
                 await self._context.runtime.run_in_turn(lambda: self._identity.record_unfit(why))
         return StartRefused(why)

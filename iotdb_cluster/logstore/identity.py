@@ -16,6 +16,7 @@ from iotdb_cluster.types.identity import CLUSTER_ID_BYTES, NodeId, Start
 from iotdb_cluster.version import VERSION
 
 IDENTITY_FILE = "identity"
+REJOIN_AFTER_REMOVAL = "'iotdb-cluster rejoin' adds this machine again as a new node, and keeps the old files"
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,7 +166,7 @@ class IdentityStore:
         if stone is not None:
             raise StartRefused(
                 f"node {self.current.identifier} was removed from its cluster (meta log index {stone.meta_index}): "
-                f"{stone.why}; start with an empty directory and add the node again"
+                f"{stone.why}; {REJOIN_AFTER_REMOVAL}"
             )
 
     def record_start(self, random: int, address: LocalAddress | None = None) -> Identity:

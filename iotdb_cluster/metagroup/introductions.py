@@ -5,7 +5,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.logstore.identity import Identity
+from iotdb_cluster.logstore.identity import REJOIN_AFTER_REMOVAL, Identity
+from iotdb_cluster.metagroup.refusals import Refusals
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.settings import Settings
@@ -36,9 +37,9 @@ class Introductions:
         self._is_disk_low = is_disk_low
         self._seed_list = ",".join(":".join(map(str, seed)) for seed in sorted(seeds))
         self._guard = threading.Lock()
-        self._last_starts: dict[NodeId, Start] = {}
-        self._client_ports: dict[NodeId, int | None] = {}
-        self._newest_formats: dict[NodeId, int] = {}
+        self._believed: dict[NodeId, Introduction] = {}
+        """The last accepted response at the address of each member. A caller's own words never count: see `clones`."""
+        self.refusals = Refusals(clock)
         self.newest_format = NEWEST_FORMAT
         self.format_conflicts: dict[str, str] = {}
         """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
@@ -91,7 +92,7 @@ class Introductions:
         refusal, removed_at = self.refusal_of(peer), None
         if peer.node.identifier in state.tombstones:
             removed_at = state.applied
-            refusal = f"node {peer.node.identifier} was removed; start with an empty directory and add the node again"
+            refusal = f"node {peer.node.identifier} was removed; {REJOIN_AFTER_REMOVAL}"
         return replace(
             self.own(),
             is_disk_low=self._is_disk_low() if supports(state.format, Feature.WAITING_EXPIRY) else None,
@@ -102,7 +103,10 @@ class Introductions:
         )
 
     def fault_of_answer(self, expected: NodeId | None, peer: Introduction) -> str | None:
-        """Why a connection with this answer to `hello` must not be used, or None."""
+        """Why a connection with this answer to `hello` must not be used, or None.
+
+        `expected` is the node whose registered address was called, if any.
+        """
         conflict = self._format_conflict(peer)
         self.note_format_conflict(peer.node.meta_address, conflict)
         if expected is not None:
@@ -113,10 +117,35 @@ class Introductions:
             return f"{peer.node} refuses this node: {peer.refusal}"
         if expected is not None and peer.node.identifier != expected:
             return f"{peer.node} answers where node {expected} was expected"
-        return self.refusal_of(peer)
+        return self.refusal_of(peer) if expected is None else self.believe(peer)
+
+    def believe(self, shown: Introduction) -> str | None:
+        """Remember the start that the process at a node's registered address shows. Else return why it is refused."""
+        state, node = self._state(), shown.node
+        with self._guard:
+            refusal = self.refusal_of(shown)
+            # Do not store the starts of unknown nodes: there may be any number of them.
+            if self.identified(node) is None or (state.is_bootstrapped and state.node(node.identifier) is None):
+                return refusal
+            last = self._believed.get(node.identifier)
+            is_late_response = last is not None and shown.start in last.recent_starts
+            if refusal is None:
+                self._believed[node.identifier] = shown
+                self.refusals.note_accepted(node)
+            elif refusal == self._fault_of_starts(shown) and not is_late_response:
+                self.refusals.note_old_copy(node, refusal)
+        return refusal
+
+    def needs_call_back(self, caller: Introduction) -> bool:
+        """True if a caller claims to be a member, with a start that its registered address has not shown."""
+        identifier = caller.node.identifier
+        is_newcomer = caller.blind and self._state().node(identifier) is None
+        if is_newcomer or self.identified(caller.node) is None:
+            return False  # `addNode` and the bootstrap call it themselves.
+        return caller.start not in self._known_starts(identifier)
 
     def refusal_of(self, peer: Introduction) -> str | None:
-        """Why this peer is not accepted, or None. The start of an accepted peer is remembered."""
+        """Why this peer is not accepted, or None."""
         conflict = self._format_conflict(peer)
         if conflict is not None:
             return conflict
@@ -164,35 +193,38 @@ class Introductions:
         registered = self._state().node(node.identifier)
         return None if registered is not None and registered.meta_address != node.meta_address else node
 
+    def _known_starts(self, node: NodeId) -> list[Start]:
+        """A node may have shown its latest starts only to others, so the meta log counts, too."""
+        believed = self._believed.get(node)
+        starts = (None if believed is None else believed.start, self._state().start_of(node))
+        return [start for start in starts if start is not None]
+
     def _fault_of_starts(self, peer: Introduction) -> str | None:
-        state = self._state()
         identifier = peer.node.identifier
         if self.identified(peer.node) is None:
             return None
-        with self._guard:
-            # The peer may have shown its latest starts only to other nodes, so check the meta log, too.
-            for last in (self._last_starts.get(identifier), state.start_of(identifier)):
-                # A peer drops starts that are older than the last acknowledged one. If this node only knows such a
-                # start, it is behind, and the comparison would prove nothing.
-                if last is not None and last.count >= peer.starts[0].count and last not in peer.starts:
-                    return (
-                        f"node {identifier} does not remember its start number {last.count}: its directory is an old "
-                        "copy; remove the node and add it again with an empty directory"
-                    )
-            # Do not store the starts of unknown nodes: any number of them may call.
-            if state.node(identifier) is not None or not state.is_bootstrapped:
-                self._last_starts[identifier] = peer.start
-                self._client_ports[identifier] = peer.client_port
-                self._newest_formats[identifier] = peer.newest_format
+        for last in self._known_starts(identifier):
+            # A peer drops starts that are older than the last acknowledged one. If this node only knows such a
+            # start, it is behind, and the comparison would prove nothing.
+            if last.count >= peer.starts[0].count and last not in peer.starts:
+                return (
+                    f"node {identifier} does not remember its start number {last.count}: its directory is an old "
+                    "copy. If the newer directory still exists, run only that one. Otherwise 'iotdb-cluster rejoin' "
+                    "brings the stopped node back as a new one, and keeps its files"
+                )
         return None
 
     def newest_format_of(self, node: NodeId) -> int:
-        """The newest format that a node reads, by its last introduction here. Without one, that of all nodes."""
-        return self.newest_format if node == self._me().identifier else self._newest_formats.get(node, FORMAT_2)
+        """The newest format that a node reads, by its last response here. Without one, that of all nodes."""
+        if node == self._me().identifier:
+            return self.newest_format
+        return self._believed[node].newest_format if node in self._believed else FORMAT_2
 
     def client_port_of(self, node: NodeId) -> int | None:
-        """Where clients reach a node; None if it has not introduced itself here yet."""
-        return self.client_port if node == self._me().identifier else self._client_ports.get(node)
+        """Where clients reach a node; None if it has not responded to this one yet."""
+        if node == self._me().identifier:
+            return self.client_port
+        return self._believed[node].client_port if node in self._believed else None
 
 
 _EQUAL_EVERYWHERE = ("slot_count", "hash_seed", "cluster_name")

@@ -123,7 +123,7 @@ class Connector:
             try:
                 client.call("prove", (proof,), self.left_ms(client.greeting_ends_at_ms))
             except RequestError as error:
-                raise Unreachable(f"{client.name} does not take this node's proof: {error.message}") from error
+                raise Unreachable(f"{client.name} does not accept this node: {error.message}") from error
             on_error.pop_all()
         return client
 

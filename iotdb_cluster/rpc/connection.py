@@ -27,6 +27,7 @@ from iotdb_cluster.rpc.stream import FIRST_READ_BYTES, Stream
 from iotdb_cluster.system.admission import Admission, Ticket
 from iotdb_cluster.tls import HANDSHAKE, Tls, cause_of
 from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.wire.limits import Limits
 
 log = structlog.get_logger()
@@ -66,7 +67,7 @@ class Connection:
     _wire_limits: Limits
     _tls: Tls | None
     _admission: Admission
-    handshake: tuple[Handshake, Node | None] | None = None
+    handshake: tuple[Handshake, Introduction | None] | None = None
     """Set by `hello`: the nonces, and the node that the caller claims to be."""
     is_proven: bool = False
     """True once the caller has proved that it knows the cluster's secret."""

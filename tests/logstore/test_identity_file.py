@@ -102,7 +102,7 @@ def test_the_directory_of_a_removed_node_refuses_to_start_and_says_why(disk: Sim
     store.record_removal(Tombstone("again", 0, 43))
     again = IdentityStore(disk)
     again.load()
-    with pytest.raises(StartRefused, match=r"node 77 was removed .*index 42.*removed by an operator.*empty directory"):
+    with pytest.raises(StartRefused, match=r"node 77 was removed .*index 42.*removed by an operator.*rejoin.*keeps"):
         again.record_start(1)
 
 

@@ -71,7 +71,8 @@ def test_a_session_verifies_and_says_why_it_cannot_connect(node):
 
 def test_a_caller_that_knows_the_secret_is_a_node_only_by_its_certificate(node):
     own = node._process._node.introductions.own()
-    claim = replace(own, node=replace(own.node, identifier=own.node.identifier ^ 1, ip="db2"))
+    # A node that has yet to join is not called back at its name.
+    claim = replace(own, blind=True, node=replace(own.node, identifier=own.node.identifier ^ 1, ip="db2"))
 
     def probe(introduction, *hosts):
         tls = Tls(Certificates(**issued(node.directory.parent, "db2", *hosts)))

@@ -41,7 +41,7 @@ class OldDrop(DropScene):
             for other in self.nodes:
                 if other is not node:
                     node.now(
-                        lambda node=node, other=other: node.node.introductions.answer(other.node.introductions.own())
+                        lambda node=node, other=other: node.node.introductions.believe(other.node.introductions.own())
                     )
         self.until(lambda: all(node.node.cluster.state.format == NEWEST_FORMAT for node in self.nodes))
 

@@ -17,7 +17,8 @@ from pathlib import Path
 
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
-from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult, start_progress
+from iotdb_cluster.client.admin.health.lost_nodes import group_that_needs
+from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult, start_progress, survey_from
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
@@ -173,8 +174,13 @@ class BackgroundNode:
             raise CommandRefused(f"the cluster has no node {having}; it has {known}{advice}")
         raise CommandRefused(
             f"no seed node responds as a member of a cluster ({self.settings.seed_nodes}), and no member calls this "
-            "address: start one of them, or name nodes that run in seed_nodes"
+            "address: start one of them, or name nodes that run in seed_nodes. If there is no other node, "
+            f"{self._rescue_advice}"
         )
+
+    @property
+    def _rescue_advice(self) -> str:
+        return f"keep {self.directory}, and see 'After the loss of a majority' in docs/recovery.md"
 
     def _possible_members(self) -> Generator[Address, None, None]:
         """The seed nodes, the members that this node knew, and then the nodes that call this address."""
@@ -246,7 +252,7 @@ class BackgroundNode:
     def rejoin(self, timeout_s: float) -> RemovalResult:
         """Move the content of the directory away, and replace the old node by a new one in this directory.
 
-        Raises `CommandRefused` before anything is changed if the node runs, or if the cluster does not answer.
+        Raises `CommandRefused` before anything is changed if the node runs, or if the cluster needs its data.
         """
         if self.is_running:
             raise CommandRefused(f"{self.directory}: the node runs; stop it first")
@@ -256,13 +262,33 @@ class BackgroundNode:
         old = next((node for node in report.members if node.identifier == identifier), None)
         if old is None and len(at_address) == 1:
             old = at_address[0]
+        if old is not None:
+            self._check_dispensable(old, report)
         aside = self._put_aside(identifier)
-        self._say(f"the old content of the data directory is in {aside}")
+        self._say(
+            f"the old content of the data directory is in {aside}; "
+            "read 'The files of an earlier node' in docs/recovery.md before you delete it"
+        )
         if old is None:
             self._join(report).wait(timeout_s)
             self._say("the cluster knows no earlier node of this directory, so there is none to remove")
             return RemovalResult.GONE
         return self._take_place_of(old, report, timeout_s)
+
+    def _check_dispensable(self, old: Node, report: Report) -> None:
+        """Raise `CommandRefused` unless the other nodes have all data of `old`, and can replace it."""
+        survey = survey_from(report)
+        if old.identifier in survey.reports:
+            raise CommandRefused(
+                f"{self.directory} is a clone: node {old.identifier} runs at {address_text(old.meta_address)}. To add "
+                "this machine as a further node, see 'Clones' in docs/recovery.md"
+            )
+        if group := group_that_needs(survey, old.identifier):
+            raise CommandRefused(
+                f"nothing was changed: the group '{group}' has no majority without this node, so this directory may "
+                "have the only copy of some data. Start the nodes that are off, and this one if it can start. If that "
+                f"does not help, {self._rescue_advice}"
+            )
 
     def _take_place_of(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
         """Add this node, and remove `gone` from the cluster that `report` describes."""

@@ -6,11 +6,19 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import Survey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import MB, describe_moves
 from iotdb_cluster.client.failover import Address
-from iotdb_cluster.errors import CommandRefused, NoLeader, OutcomeUnknown, RequestError, StatusCode, Unreachable
+from iotdb_cluster.errors import (
+    CommandRefused,
+    NoLeader,
+    NotAuthenticated,
+    OutcomeUnknown,
+    RequestError,
+    StatusCode,
+    Unreachable,
+)
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import NO_ANSWER_YET, MoveReport, Report
 from iotdb_cluster.types.wording import counted
@@ -212,6 +220,18 @@ def _first_report(asked: Sequence[Address], avoided: Address | None = None) -> R
     """The report of a node that knows its cluster. `avoided` is asked last, because it may stop at any moment."""
     reports = (ask_report(each, timeout_ms=REPORT_TIMEOUT_MS) for each in sorted(asked, key=lambda at: at == avoided))
     return next((report for report in reports if report is not None and not report.blind), None)
+
+
+def survey_from(report: Report) -> Survey:
+    """Add the reports of the other members. One with another secret counts as silent."""
+
+    def ask(address: Address) -> Report | None:
+        try:
+            return ask_report(address, timeout_ms=REPORT_TIMEOUT_MS)
+        except NotAuthenticated:
+            return None
+
+    return take_survey(report, lambda survey: [member.meta_address for member in survey.silent], ask)
 
 
 def _zone_plan(report: Report) -> ZonePlan:

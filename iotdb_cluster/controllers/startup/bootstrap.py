@@ -82,7 +82,8 @@ class Bootstrapper:
         else:
             if not peer.blind:
                 self._check_place(peer)
-            fault = self._introductions.fault_of_answer(None, peer)
+            is_at_own_address = peer.node.meta_address == (ip, meta_port)
+            fault = self._introductions.fault_of_answer(peer.node.identifier if is_at_own_address else None, peer)
         if fault is not None:
             self._absent[address] = fault
             self._say(address, fault)

@@ -21,6 +21,7 @@ from iotdb_cluster.errors import (
     RowsNotWritten,
     UnknownGroup,
 )
+from iotdb_cluster.metagroup.clones import confirm_caller
 from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.partition.zones import IDENTIFIERS
@@ -46,6 +47,7 @@ from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
+from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.plans import PlanKind, SetTtlPlan
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -60,7 +62,7 @@ _AUDITED_PLANS = frozenset(kind for kind in PlanKind if kind.name.startswith(("D
 class Caller(Protocol):
     name: str
     """Its address and port."""
-    handshake: tuple[Handshake, Node | None] | None
+    handshake: tuple[Handshake, Introduction | None] | None
     """Set by `hello`: the nonces, and the node that the caller says it is."""
     is_proven: bool
     """True once the caller has proved that it knows the cluster's secret."""
@@ -322,32 +324,36 @@ class RaftService:
 
     def hello(self, request: structs.HelloRequest, caller: Caller) -> structs.HelloAnswer:
         """Introduce this node, and prove that it knows the secret. A caller that is refused gets the reason."""
-        introductions, node = self._parts.introductions, None
+        introductions = self._parts.introductions
+        peer = None
         if request.introduction is None:
             answer = introductions.own()
         else:
             peer = nodes.introduction(request.introduction)
             if caller.certificate is not None and not is_issued_for(caller.certificate, peer.node.ip):
                 raise NotAuthenticated(f"the caller claims to be {peer.node}, but its certificate lacks that name")
-            answer, node = introductions.answer(peer), peer.node
+            answer = introductions.answer(peer)
             self._parts.own.note_hello(peer)
         handshake = Handshake(self._node.context.settings.secret, request.nonce, new_nonce())
         caller.is_proven, caller.peer = False, None
-        caller.handshake = (handshake, node) if answer.refusal is None else None
+        caller.handshake = (handshake, peer) if answer.refusal is None else None
         return structs.HelloAnswer(
             nonce=handshake.listener_nonce,
             proof=handshake.proof(Side.LISTENER, answer.node),
             introduction=nodes.introduction_struct(answer),
         )
 
-    def prove(self, proof: bytes, caller: Caller) -> None:
+    async def prove(self, proof: bytes, caller: Caller) -> None:
         """Check that the caller knows the secret, and is the node that it says it is."""
         if caller.handshake is None:
             raise NotAuthenticated("prove must follow a hello that was not refused")
-        handshake, node = caller.handshake
+        handshake, peer = caller.handshake
+        node = None if peer is None else peer.node
         caller.handshake = None
         if not handshake.is_proof(proof, Side.CALLER, node):
             raise NotAuthenticated(OTHER_SECRET)
+        if peer is not None:
+            await confirm_caller(self._node.context, self._parts.introductions, peer, host_of(caller.name))
         caller.is_proven = True
         caller.peer = None if node is None else self._parts.introductions.identified(node)
 

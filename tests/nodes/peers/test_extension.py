@@ -217,7 +217,7 @@ def test_what_a_node_asks_is_not_passed_on_again(trio, new_name):
     outsider = members_of(trio, header)[2]
     with stock("DataExtension", outsider.data_address) as client:
         assert [] == client.getAllPaths(struct_of(header), "root.nosuchgroup")
-        assert prove(client, introduction=introduction(outsider)).refusal is None
+        assert prove(client, introduction=introduction(outsider, blind=True)).refusal is None
         for call in (
             lambda: client.requestCommitIndex(struct_of(header)),
             lambda: client.pullSnapshot(CLUSTER.PullSnapshotRequest(requiredSlots=[1], header=struct_of(header))),
