@@ -38,7 +38,7 @@ def import_(
         str, _option("FORMAT", "dmy, mdy, ymd; s, ms, us, ns, excel; or as in '%d/%m/%Y %H:%M'.")
     ] = "",
     time_zone: ZoneOption = None,
-    start_time: Annotated[str, _option("TIME", "The time column counts seconds, or another unit, from then.")] = "",
+    start_time: Annotated[str, _option("TIME", "The start of elapsed times, or the date of times of day.")] = "",
     year: Annotated[int, _option("YEAR", "The year of the first row, if --time-format has none.")] = 0,
     device_column: Annotated[Texts, _option("COLUMN", "Names the device of each row; repeatable; '' for none.")] = None,
     series_column: Annotated[str, _option("COLUMN", "Names the measurement of each row.")] = "",

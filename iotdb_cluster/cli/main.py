@@ -1,5 +1,6 @@
 """The command `iotdb-cluster`: runs a subcommand, and turns errors into messages."""
 
+import io
 import os
 import sys
 from typing import Annotated
@@ -39,8 +40,15 @@ def _options(
     pass
 
 
+def _widen_ascii_output() -> None:
+    """The locale C cannot print names and values with other letters. UTF-8 can, and leaves ASCII as it is."""
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding == "ascii":
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
+
+
 def main() -> None:
     """Run the command line. An error is one line on standard error and exit status 1."""
+    _widen_ascii_output()
     try:
         app()
     except BrokenPipeError:

@@ -46,7 +46,7 @@ class ImportOptions:
     time_format: str = ""
     time_zone: str = ""
     start_time: str = ""
-    """The time column counts from this moment, in the unit that `time_format` names."""
+    """The time column counts from this moment, in the unit that `time_format` names. Or the date of times of day."""
     year: int = 0
     """The year of the first row, for a `time_format` that has none."""
     device_columns: Sequence[str] | None = None
@@ -102,6 +102,10 @@ class Layout(ImportOptions):
     """The first line after the headings and their units."""
     time_above: str = ""
     """A time that the lines above the headings state. It may be the start of a measurement."""
+    zone_above: str = ""
+    """The time zone that the lines above the headings state, as they spell it."""
+    has_only_clock: bool = False
+    """The time column has times of day, and `start_time` has the date of the first one."""
     rows: int = 0
     first: str = ""
     """The earliest time."""

@@ -162,13 +162,18 @@ class Reader:
             bad |= mask_of(columns[1].is_null())
         rows = np.flatnonzero(bad)
         heading = shown(" ".join(self.layout.time_columns))
-        problem = (
-            f"is not a number of {self.layout.time_format}" if self.layout.start_time else not_a_time(self.precision)
-        )
+        problem = self._problem_of_time()
         for row, text in zip(rows.tolist(), as_texts([each.take(rows) for each in columns]).to_pylist(), strict=True):
-            fault = f"column '{heading}': '{shown(text.strip())}' {problem} (see --time-format)"
+            fault = f"column '{heading}': '{shown(text.strip())}' {problem}"
             faults[row] = fault if text.strip() and all(each[row].is_valid for each in columns) else "it has no time"
         return times
+
+    def _problem_of_time(self) -> str:
+        if self.layout.has_only_clock:
+            return "is not a time of day"
+        if self.layout.start_time:
+            return f"is not a number of {self.layout.time_format} (see --time-format)"
+        return f"{not_a_time(self.precision)} (see --time-format)"
 
     def _values(
         self, column: ValueColumn, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]

@@ -18,6 +18,7 @@ from iotdb_cluster.import_export.importer.reader import Reader
 from iotdb_cluster.import_export.importer.series_types import type_for, unit_count
 from iotdb_cluster.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.import_export.importer.survey import Survey
+from iotdb_cluster.import_export.importer.time_formats import zone_notes
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import path_above
 from iotdb_cluster.types.wording import counted
@@ -41,6 +42,7 @@ def summarise(survey: Survey) -> Layout:
         if any(each and each.decimal == "," for each, _ in cases):
             layout.decimal = ","
     layout.decimal = layout.decimal or "."
+    layout.notes += zone_notes(layout)
     if reader.fillers:
         layout.notes.append(f"left out: {counted(reader.fillers, 'line')} with a comment, a title or headings")
     if reader.times.hours.is_guessed:

@@ -19,6 +19,7 @@ from iotdb_cluster.import_export.importer.cells.dates import (
 )
 from iotdb_cluster.import_export.importer.cells.time_patterns import LEAP_YEAR
 from iotdb_cluster.import_export.importer.cells.times import (
+    ELAPSED_UNITS_NS,
     EXCEL,
     UNITS,
     TimeReader,
@@ -98,8 +99,7 @@ def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
         return content_of(sample[place], headings[place]) if sample else Content.OTHER
 
     if layout.start_time:
-        counting = (at for at in [*named, *worded] if content(at) is Content.NUMBER)
-        found = [*counting, *free][:1]
+        found = _after_start(layout, free, [*named, *worded], content)
     elif is_pattern(layout.time_format) and sample:
         choices = [*([at] for at in [*named, *free[:20]]), *([a, b] for a in free[:20] for b in free[:20] if a != b)]
         choices += [free[at : at + count] for count in range(3, 7) for at in range(len(free[:20]) - count + 1)]
@@ -118,6 +118,19 @@ def time_places(layout: Layout, sample: Sequence[pa.Array]) -> list[int]:
             f"{start}"
         )
     return found
+
+
+def _after_start(layout: Layout, free: list[int], likely: list[int], content: Callable[[int], Content]) -> list[int]:
+    """The column that `start_time` completes. The first column comes last, because it may only number the rows."""
+    counting = [at for at in likely if content(at) is Content.NUMBER]
+    if layout.time_format in ELAPSED_UNITS_NS:
+        return [*counting, *free][:1]
+    clocks = [at for at in [*likely, *free] if content(at) is Content.CLOCK]
+    written = [at for at in likely if content(at) in (Content.CLOCK, Content.MOMENT)]
+    if ":" in layout.start_time:
+        return [*counting, *written, *free][:1]
+    named_clocks = [at for at in clocks if is_time_name(layout.headings[at])]
+    return [*named_clocks, *counting, *clocks, *written, *free][:1]
 
 
 def _by_content(

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.client.tables.local_times import RepeatedHours
-from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.import_export.importer.cells.dates import (
     ORDERS,
     PERIODS,
@@ -33,6 +33,7 @@ from iotdb_cluster.import_export.importer.sources.table import Table, ignore_row
 from iotdb_cluster.import_export.importer.time_columns import (
     COMPACT_CLOCK_NAME,
     LOOKED_AT,
+    TIME_WORD,
     Content,
     are_excel_days,
     content_of,
@@ -60,7 +61,9 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     places = given or time_places(layout, sample)
     layout.time_columns = [layout.name_of(place) for place in places]
     heading = " ".join(layout.headings[place] for place in places)
-    layout.time_zone = normalised(layout.time_zone or _zone_in(heading, zone, layout.file))
+    layout.time_zone = normalised(
+        layout.time_zone or _zone_in(heading, _exact_zone(layout.zone_above) or zone, layout.file)
+    )
     if not given and sample:
         _check_only_time(layout, places, sample)
     if any(
@@ -68,7 +71,9 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     ):
         raise ValueRefused(f"{layout.file}, column '{shown(heading)}': has no times; pass another --time-column")
     if layout.start_time:
-        _find_elapsed_unit(layout, heading, [sample[place] for place in places] if sample else [])
+        _find_use_of_start(layout, heading, [sample[place] for place in places] if sample else [])
+        if not (given or layout.has_only_clock or TIME_WORD.search(heading)):
+            layout.notes.append(f"'{shown(heading)}' is read as the time since the start; see --time-column")
         return
     if sample and not layout.time_format:
         layout.time_format = day_of_year_pattern(places, layout.headings, sample)
@@ -83,7 +88,7 @@ def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: s
     if content is Content.CLOCK:
         raise ValueRefused(
             f"{layout.file}, column '{shown(heading)}': has times of day but no date. If another column has the date, "
-            "pass --time-column twice"
+            "pass --time-column twice. Otherwise pass the date of the first row, as in --start-time 2024-03-14"
         )
     if numbers and content not in (Content.MOMENT, Content.DATE):
         layout.time_format = EXCEL if are_excel_days(numbers, heading) else unit_of(numbers[0])
@@ -104,7 +109,11 @@ def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descen
         times, bad = start.read(pa.array([printable(layout.start_time)]))
         if bad[0] or start.has_numbers or not re.search(r"\d{4}", layout.start_time):
             raise ValueRefused(f"--start-time '{shown(layout.start_time)}': pass a time such as '2024-03-14 10:00:00'")
-        reader.start, reader.is_local = int(times[0]), start.is_local
+        if layout.has_only_clock:
+            reader.first_day = datetime.fromtimestamp(int(times[0]) // precision.per_second, zone).date()
+        else:
+            reader.start = int(times[0])
+            reader.is_local = start.is_local
     return reader
 
 
@@ -158,6 +167,21 @@ def _check_only_time(layout: Layout, places: Sequence[int], sample: Sequence[pa.
             )
 
 
+def _find_use_of_start(layout: Layout, heading: str, columns: Sequence[pa.Array]) -> None:
+    """The start is the date of times of day, or the moment from which numbers count."""
+    layout.has_only_clock = len(columns) == 1 and content_of(columns[0], heading) is Content.CLOCK
+    if not layout.has_only_clock:
+        _find_elapsed_unit(layout, heading, columns)
+        return
+    # With either of these, the user may mean durations, such as 00:05 after a start at 10:00.
+    if ":" in layout.start_time or layout.time_format:
+        raise ValueRefused(
+            f"{layout.file}, column '{shown(heading)}': has times of day. Pass only a date as --start-time, and no "
+            "--time-format; or pass a --time-column of numbers that count from the start"
+        )
+    layout.notes.append("the times have no date; a step back by more than an hour begins another day")
+
+
 def _find_elapsed_unit(layout: Layout, heading: str, columns: Sequence[pa.Array]) -> None:
     """Fill in the unit of numbers that count from a start: the given one, that in the heading, or seconds."""
     if len(columns) > 1 or any(pa.types.is_temporal(each.type) for each in columns):
@@ -167,6 +191,24 @@ def _find_elapsed_unit(layout: Layout, heading: str, columns: Sequence[pa.Array]
     if layout.time_format not in ELAPSED_UNITS_NS:
         units = ", ".join(ELAPSED_UNITS_NS)
         raise ValueRefused(f"--time-format {shown(layout.time_format)}: with --start-time, pass one of {units}")
+
+
+def zone_notes(layout: Layout) -> list[str]:
+    """A note if local times are not read in the zone that the lines above the table state."""
+    if not layout.zone_above or not layout.has_local_times or _exact_zone(layout.zone_above) == layout.time_zone:
+        return []
+    stated = f"the file states the zone '{layout.zone_above}'"
+    return [f"{stated}, and its times are read in {layout.time_zone}; --time-zone chooses another one"]
+
+
+def _exact_zone(stated: str) -> str:
+    """Empty unless the text is only a place or an offset. `CET` and `(UTC+01:00) Berlin` leave summer time open."""
+    if "/" not in stated and not _OFFSET.fullmatch(stated) and not re.fullmatch(r"[-+]\d\d:?\d\d", stated):
+        return ""
+    try:
+        return normalised(stated.replace(" ", ""))
+    except RequestError:
+        return ""
 
 
 def _zone_in(heading: str, default: str, file: str) -> str:

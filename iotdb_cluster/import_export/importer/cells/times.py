@@ -4,7 +4,7 @@ Whole columns are read at once. The result is times since 1970 UTC, in the unit 
 """
 
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from typing import Any
 
 import numpy as np
@@ -18,6 +18,7 @@ from iotdb_cluster.columns.frames import Mask
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.import_export.importer.cells.dates import ORDERS, local_times, moments_of, offsets_s
 from iotdb_cluster.import_export.importer.cells.time_patterns import PatternReader
+from iotdb_cluster.import_export.importer.cells.times_of_day import DayCounter
 from iotdb_cluster.import_export.importer.cells.values import cast_or_none, mask_of
 from iotdb_cluster.types.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
@@ -94,17 +95,21 @@ class TimeReader:
     """If set, the times are numbers that count from this one, and `form` is one of `ELAPSED_UNITS_NS`."""
     year: int = 0
     """The year of the first row, for a format of `strptime` that has none."""
+    first_day: date | None = None
+    """If set, the times have no date, and the first row is on this day."""
     is_local: bool = False
     """True once a time without an offset was read."""
     has_numbers: bool = False
     """True once a number since 1970 was read."""
 
     _patterns: PatternReader | None = None
+    _days: DayCounter | None = None
 
     def rewind(self) -> None:
         """The next piece is the first one of the file again."""
         self.hours.rewind()
         self._patterns = None
+        self._days = None
 
     def read_columns(self, columns: list[pa.Array], devices: pa.Array | None = None) -> tuple[Times, Mask]:
         """As `read`, for one or more columns of any type."""
@@ -120,6 +125,8 @@ class TimeReader:
         """The time of each text, and a mask of the texts that are no times."""
         if self.start is not None:
             return self._since(self.start, texts)
+        if self.first_day is not None:
+            return self._times_of_day(self.first_day, texts, devices)
         if self.form == EXCEL:
             return self._excel_days(texts, devices)
         if is_pattern(self.form):
@@ -161,6 +168,12 @@ class TimeReader:
                 has_offset[row], offsets[row] = True, offset // timedelta(seconds=1) * self.precision.per_second
         self.is_local |= not (has_offset | bad).all()
         return np.where(has_offset, local - offsets, self._utc(local, devices)), bad
+
+    def _times_of_day(self, first_day: date, texts: pa.Array, devices: pa.Array | None) -> tuple[Times, Mask]:
+        if self._days is None:
+            self._days = DayCounter(first_day, is_descending=self.hours.is_descending)
+        names = [None] * len(texts) if devices is None else devices.to_pylist()
+        return self._parsed(self._days.with_dates(texts, names), devices)
 
     def _since(self, start: int, texts: pa.Array) -> tuple[Times, Mask]:
         """Read numbers that count from a start. They are rounded, because 0.3 is a little less as a binary number."""

@@ -59,7 +59,7 @@ class CsvTable:
                 # A logger may append to the file. All passes must see the same rows.
                 before = len(data)
                 data += file.read(max(0, min(PIECE_BYTES, self.size - file.tell())))
-                is_last = len(data) == before
+                is_last = len(data) == before or file.tell() >= self.size
                 end = self._end_of_records(data, is_last=is_last)
                 is_unclosed = end == 0 and bool(data) and (is_last or len(data) > RECORD_MAX_BYTES)
                 # Skip only the line with the opening quote.

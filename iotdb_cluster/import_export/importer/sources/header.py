@@ -27,6 +27,7 @@ _COMMENT = re.compile(r"//|#(?!N/?[AV]$|\S*[!?]$|#{3,}$)")
 _SEPARATED_NUMBER = re.compile(r"\d[,;|\t]|[,;|\t]\s*-?\d")
 _FULL_DATE = re.compile(r"(?<![\d.])(?:\d{4}[-./]\d\d?[-./]\d\d?|\d\d?[-./]\d\d?[-./]\d{4})(?!\d)")
 _TIME_OF_DAY = re.compile(r"(?<![\d:+-])\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AP]M)?(?: ?(?:Z|UTC|[-+]\d\d:?\d\d))?")
+_ZONE_LABEL = re.compile(r"[#/* ]*(?:time[ _-]?zone|zeitzone|tz)\b[ :=]*(?P<value>.*)", re.IGNORECASE)
 _SECTION_TITLE = re.compile(r"\[[^\[\]]*\]|([-=*#])\1.*\1\1")
 """Such as `[Channel 1]` or `*** Data ***`."""
 _SHORT_TIME_NAME = re.compile(
@@ -127,6 +128,22 @@ def time_above(lines: Sequence[str]) -> str:
         if date:
             clock = _TIME_OF_DAY.search("".join([lines[at][date.end() :], *lines[at + 1 : at + 2]]))
             return shown(f"{date[0]} {clock[0]}") if clock else ""
+    return ""
+
+
+def zone_above(lines: Sequence[str]) -> str:
+    """The value of a label such as `Timezone` in the lines above a table; empty for none.
+
+    The value stands beside its label, or below it if the label is one of a row of labels.
+    """
+    rows = [[cell.strip(' "\n') for cell in re.split(r"[,;|\t]", line)] for line in lines]
+    for cells, below in zip(rows, [*rows[1:], []], strict=False):
+        for place, cell in enumerate(cells):
+            if (label := _ZONE_LABEL.fullmatch(cell)) is None:
+                continue
+            is_in_row_of_labels = place > 0 and ":" not in cell and len(below) == len(cells)
+            others = [below[place]] if is_in_row_of_labels else [*cells[place + 1 :], *reversed(cells[:place])]
+            return shown(next(filter(None, [label["value"], *others]), ""))
     return ""
 
 

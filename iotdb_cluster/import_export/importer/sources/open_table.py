@@ -14,7 +14,7 @@ from iotdb_cluster.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layo
 from iotdb_cluster.import_export.importer.sources import iotdb_export
 from iotdb_cluster.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
 from iotdb_cluster.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
-from iotdb_cluster.import_export.importer.sources.header import Header, find_header, time_above
+from iotdb_cluster.import_export.importer.sources.header import Header, find_header, time_above, zone_above
 from iotdb_cluster.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
 from iotdb_cluster.import_export.importer.sources.parquet_table import ParquetTable
 from iotdb_cluster.import_export.importer.sources.table import Table
@@ -66,7 +66,9 @@ def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
     if is_json:
         header = Header(",", 1, header.headings, 2, has_comments=False)
     layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
-    layout.time_above = time_above(head[: max(0, header.line - 1)])
+    lines_above = head[: max(0, header.line - 1)]
+    layout.time_above = time_above(lines_above)
+    layout.zone_above = zone_above(lines_above)
     if header.separator == " ":
         path = rewritten(
             path, spool, lambda lines: _BLANKS.sub(lambda found: found[1] or b"\t" * bool(found[2]), lines)

@@ -23,6 +23,7 @@ _MARKS = {
 _NOT_WESTERN = re.compile(rb"[\x80-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
 """Words of Western languages have few special letters in a row, and cp1252 lacks five bytes."""
 _CONTROL = re.compile(rb"[\0-\x08\x0e-\x19]")
+_STRING_OR_LEADING_MARK = re.compile(rb'("[^"]*+")|(?<![^\n])(?:\xef\xbb\xbf)+')
 _LINE_RANGE = re.compile(r"\s*([0-9]{1,18})(-([0-9]{0,18}))?\s*")
 
 
@@ -33,6 +34,8 @@ def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
     layout.encoding = _known(layout.encoding) if layout.encoding else _encoding_of(path, head, layout.file)
     if layout.encoding != UTF_8 or (b"\r" in head and b"\n" not in head):
         path = spool.write(_decoded(path, layout))
+    if _has_inner_marks(path):
+        path = rewritten(path, spool, lambda lines: _STRING_OR_LEADING_MARK.sub(rb"\1", lines))
     return _without_lines(path, layout.skip_lines, spool) if layout.skip_lines else path
 
 
@@ -40,6 +43,13 @@ def rewritten(path: Path, spool: Spool, change: Callable[[bytes], bytes]) -> Pat
     """A copy in which `change` was applied to runs of whole lines."""
     with path.open("rb") as file:
         return spool.write(change(chunk + file.readline(CHUNK_BYTES)) for chunk in chunks_of(file))
+
+
+def _has_inner_marks(path: Path) -> bool:
+    """A logger that opens its file anew for each row may write a byte order mark each time."""
+    with path.open("rb") as file:
+        file.seek(len(codecs.BOM_UTF8))
+        return any(codecs.BOM_UTF8 in chunk + file.readline(CHUNK_BYTES) for chunk in chunks_of(file))
 
 
 def _known(encoding: str) -> str:
