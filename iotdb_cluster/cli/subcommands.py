@@ -6,7 +6,9 @@ from importlib import import_module
 from typing import Any, NamedTuple
 
 import typer
-from typer.core import TyperCommand, TyperGroup
+from typer.core import TyperGroup
+
+from iotdb_cluster.cli.plain_help import PlainHelpCommand
 
 
 class Kind(Enum):
@@ -30,52 +32,77 @@ class Subcommand(NamedTuple):
     """The first line of the function's docstring, for the list of commands. A test compares the two."""
 
 
-SUBCOMMANDS = {
-    "demo": Subcommand(Kind.PROGRAM, "node_commands:demo", "Load sample data, kill, add and remove nodes, and verify."),
-    "examples": Subcommand(
-        Kind.LOCAL, "node_commands:examples", "Write sample data, dashboards, alert rules and a script."
-    ),
-    "init": Subcommand(Kind.LOCAL, "node_commands:init", "Write the configuration for one machine or several."),
-    "install": Subcommand(Kind.LOCAL, "node_commands:install", "Install a node as a systemd service of this machine."),
-    "cert": Subcommand(Kind.LOCAL, "node_commands:cert", "Issue or renew certificates for nodes and clients."),
-    "secret": Subcommand(Kind.LOCAL, "node_commands:secret", "Print a new value for cluster_secret."),
-    "start": Subcommand(Kind.LOCAL, "node_commands:start", "Start a node. The first start bootstraps the cluster."),
-    "stop": Subcommand(Kind.LOCAL, "node_commands:stop", "Stop a node on this machine, and wait until it exits."),
-    "restart": Subcommand(Kind.LOCAL, "node_commands:restart", "Restart a node once the other nodes are healthy."),
-    "local": Subcommand(Kind.LOCAL, "node_commands:local", "Run several nodes on this machine, for trying things out."),
-    "sql": Subcommand(Kind.CLIENT, "shell.command:sql", "Run SQL from a prompt, from -e, or from standard input."),
-    "import": Subcommand(
-        Kind.CLIENT, "import_command:import_", "Import CSV, Excel, JSON, Parquet or line protocol files."
-    ),
-    "mqtt": Subcommand(Kind.CLIENT, "mqtt_command:mqtt", "Subscribe to an MQTT broker, and write its messages."),
-    "pipe": Subcommand(Kind.CLIENT, "pipe_command:pipe", "Copy a database to another cluster, and keep it up to date."),
-    "export": Subcommand(Kind.CLIENT, "file_commands:export", "Write series into a CSV, JSON or Parquet file."),
-    "read": Subcommand(Kind.CLIENT, "file_commands:read", "Print a series as CSV, which `import` takes again."),
-    "backup": Subcommand(Kind.CLIENT, "backup_commands:backup", "Back up the cluster while it runs."),
-    "restore": Subcommand(
-        Kind.CLIENT, "backup_commands:restore", "Restore a backup into a running cluster of any size."
-    ),
-    "publish": Subcommand(
-        Kind.CLIENT, "backup_commands:publish", "Bring a copy for DuckDB, Polars, pandas or Spark up to date."
-    ),
-    "status": Subcommand(
-        Kind.CLIENT, "cluster_commands:status", "Show nodes, groups, leaders, replication and problems."
-    ),
-    "remove": Subcommand(Kind.CLIENT, "cluster_commands:remove", "Remove a node from the cluster."),
-    "replicas": Subcommand(Kind.CLIENT, "cluster_commands:replicas", "Show or change the number of replicas."),
-    "reset-password": Subcommand(
-        Kind.CLIENT, "cluster_commands:reset_password", "Replace a lost password of root by a random one."
-    ),
-    "add": Subcommand(Kind.LOCAL, "node_commands:add", "Start a new node and add it to a running cluster."),
-    "replace": Subcommand(
-        Kind.LOCAL, "node_commands:replace", "Add a new node in the background, then remove an old one."
-    ),
-    "rejoin": Subcommand(
-        Kind.LOCAL, "node_commands:rejoin", "Join as a new node: after damage, a rollback, or for a zone."
-    ),
-    "check": Subcommand(Kind.LOCAL, "node_commands:check", "Look for damage in a data directory."),
-    "gateway": Subcommand(Kind.PROGRAM, "node_commands:gateway", "Run an HTTP gateway for a running cluster."),
+_GROUPS = {
+    "Try it out": {
+        "demo": Subcommand(
+            Kind.PROGRAM, "node_commands:demo", "Load sample data, kill, add and remove nodes, and verify."
+        ),
+        "local": Subcommand(
+            Kind.LOCAL, "node_commands:local", "Run several nodes on this machine, for trying things out."
+        ),
+        "examples": Subcommand(
+            Kind.LOCAL, "node_commands:examples", "Write sample data, dashboards, alert rules and a script."
+        ),
+    },
+    "Work with data": {
+        "sql": Subcommand(Kind.CLIENT, "shell.command:sql", "Run SQL from a prompt, from -e, or from standard input."),
+        "import": Subcommand(
+            Kind.CLIENT, "import_command:import_", "Import CSV, Excel, JSON, Parquet or line protocol files."
+        ),
+        "mqtt": Subcommand(Kind.CLIENT, "mqtt_command:mqtt", "Subscribe to an MQTT broker, and write its messages."),
+        "export": Subcommand(Kind.CLIENT, "file_commands:export", "Write series into a CSV, JSON or Parquet file."),
+        "read": Subcommand(Kind.CLIENT, "file_commands:read", "Print a series as CSV, which `import` takes again."),
+    },
+    "Set up": {
+        "init": Subcommand(Kind.LOCAL, "node_commands:init", "Write the configuration for one machine or several."),
+        "install": Subcommand(
+            Kind.LOCAL, "node_commands:install", "Install a node as a systemd service of this machine."
+        ),
+        "cert": Subcommand(Kind.LOCAL, "node_commands:cert", "Issue or renew certificates for nodes and clients."),
+        "secret": Subcommand(Kind.LOCAL, "node_commands:secret", "Print a new value for cluster_secret."),
+    },
+    "Run nodes": {
+        "start": Subcommand(Kind.LOCAL, "node_commands:start", "Start a node. The first start bootstraps the cluster."),
+        "stop": Subcommand(Kind.LOCAL, "node_commands:stop", "Stop a node on this machine, and wait until it exits."),
+        "restart": Subcommand(Kind.LOCAL, "node_commands:restart", "Restart a node once the other nodes are healthy."),
+        "status": Subcommand(
+            Kind.CLIENT, "cluster_commands:status", "Show nodes, groups, leaders, replication and problems."
+        ),
+        "gateway": Subcommand(Kind.PROGRAM, "node_commands:gateway", "Run an HTTP gateway for a running cluster."),
+    },
+    "Change the cluster": {
+        "add": Subcommand(Kind.LOCAL, "node_commands:add", "Start a new node and add it to a running cluster."),
+        "remove": Subcommand(Kind.CLIENT, "cluster_commands:remove", "Remove a node from the cluster."),
+        "replace": Subcommand(
+            Kind.LOCAL, "node_commands:replace", "Add a new node in the background, then remove an old one."
+        ),
+        "replicas": Subcommand(Kind.CLIENT, "cluster_commands:replicas", "Show or change the number of replicas."),
+    },
+    "Keep copies": {
+        "backup": Subcommand(Kind.CLIENT, "backup_commands:backup", "Back up the cluster while it runs."),
+        "restore": Subcommand(
+            Kind.CLIENT, "backup_commands:restore", "Restore a backup into a running cluster of any size."
+        ),
+        "pipe": Subcommand(
+            Kind.CLIENT, "pipe_command:pipe", "Copy a database to another cluster, and keep it up to date."
+        ),
+        "publish": Subcommand(
+            Kind.CLIENT, "backup_commands:publish", "Bring a copy for DuckDB, Polars, pandas or Spark up to date."
+        ),
+    },
+    "Repair": {
+        "check": Subcommand(Kind.LOCAL, "node_commands:check", "Look for damage in a data directory."),
+        "rejoin": Subcommand(
+            Kind.LOCAL, "node_commands:rejoin", "Join as a new node: after damage, a rollback, or for a zone."
+        ),
+        "reset-password": Subcommand(
+            Kind.CLIENT, "cluster_commands:reset_password", "Replace a lost password of root by a random one."
+        ),
+    },
 }
+"""By their headings in `--help`."""
+
+SUBCOMMANDS = {name: subcommand for group in _GROUPS.values() for name, subcommand in group.items()}
 
 
 def _load(name: str) -> Any:
@@ -90,9 +117,9 @@ def _load(name: str) -> Any:
     elif subcommand.kind is Kind.CLIENT:
         from iotdb_cluster.client.tls_flags import with_tls_flags
 
-        alone.command(name)(with_tls_flags(function))
+        alone.command(name, cls=PlainHelpCommand)(with_tls_flags(function))
     else:
-        alone.command(name)(function)
+        alone.command(name, cls=PlainHelpCommand)(function)
     return typer.main.get_command(alone)
 
 
@@ -127,5 +154,7 @@ class Subcommands(TyperGroup):
         return list(SUBCOMMANDS)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        summaries = [TyperCommand(name, help=each.summary) for name, each in SUBCOMMANDS.items()]
-        TyperGroup(commands=summaries).format_commands(ctx, formatter)
+        name_width = max(map(len, SUBCOMMANDS))
+        for heading, group in _GROUPS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(name_width), each.summary) for name, each in group.items()])

@@ -5,6 +5,7 @@ import sys
 
 import pytest
 import typer
+from typer.testing import CliRunner
 
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.cli.subcommands import SUBCOMMANDS
@@ -49,3 +50,15 @@ def test_each_summary_is_the_first_paragraph_of_its_help():
     commands = typer.main.get_command(app).commands
     first_paragraphs = {name: command.help.partition("\n\n")[0] for name, command in commands.items()}
     assert first_paragraphs == {name: each.summary for name, each in SUBCOMMANDS.items()}
+
+
+def test_the_list_of_commands_has_groups_and_whole_summaries():
+    shown = " ".join(CliRunner().invoke(app, ["--help"]).stdout.split())
+    assert "Keep copies: backup" in shown
+    assert [] == [name for name, each in SUBCOMMANDS.items() if f"{name} {each.summary}" not in shown]
+
+
+def test_the_help_names_arguments_without_their_python_types():
+    shown = CliRunner().invoke(app, ["import", "--help"]).stdout
+    assert "import [OPTIONS] FILE...\n" in shown
+    assert "  FILE...  Files" in shown

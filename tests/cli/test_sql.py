@@ -164,11 +164,46 @@ def test_a_file_of_statements_and_a_picture(run: Callable[..., Result], tmp_path
     assert 1 == run("sql", "-e", f"\\i {tmp_path / 'none.sql'}").exit_code
 
 
+@pytest.mark.parametrize("quote", ["", "'", '"'])
+def test_the_paths_of_commands_may_have_spaces(run: Callable[..., Result], tmp_path, quote: str) -> None:
+    picture, file = tmp_path / "my hall.png", tmp_path / "my hall.sql"
+    file.write_text(f"\\plot {quote}{picture}{quote} SELECT t FROM root.s.d")
+    done = run("sql", "-e", f"\\i {quote}{file}{quote}")
+    assert 0 == done.exit_code, done.output
+    assert picture.read_bytes().startswith(b"\x89PNG")
+
+
+def test_a_device_named_png_is_no_picture(run: Callable[..., Result]) -> None:
+    run("sql", "-e", "INSERT INTO root.countries.png(timestamp, t) VALUES(1, 27.5)")
+    assert "27.5" in run("sql", "-e", "\\plot SELECT t FROM root.countries.png").stdout
+
+
+def terminal(out: io.StringIO, width: int) -> Console:
+    return Console(file=out, width=width, height=25, force_terminal=True, color_system=None)
+
+
+def test_a_row_in_a_pipe_is_one_line(run: Callable[..., Result]) -> None:
+    device = "root.piped." + "long_name_" * 9
+    run("sql", "-e", f"INSERT INTO {device}(timestamp, t) VALUES(1, 27.5)")
+    for sql, value in ((f"SELECT LAST * FROM {device}", "27.5"), (f"SHOW TIMESERIES {device}.t", "DOUBLE")):
+        (line,) = [line for line in run("sql", "-e", sql).stdout.splitlines() if device in line]
+        assert value in line
+
+
+@pytest.mark.parametrize("sql", ["SHOW TIMESERIES root.s.d.t", "SELECT LAST t FROM root.s.d"])
+def test_each_part_of_a_table_on_a_terminal_has_the_name(node: RunningNode, sql: str) -> None:
+    out = io.StringIO()
+    with Session([node.client_address], dialect="current", time_zone="UTC") as session:
+        show_table(session.query(sql), terminal(out, 50))
+    part_count = sum("──" in line for line in out.getvalue().splitlines())
+    assert 1 < part_count == out.getvalue().count("root.s.d.t")
+
+
 def test_tables_fit_the_terminal_and_stop_when_told(node: RunningNode) -> None:
     out = io.StringIO()
     with Session([node.client_address]) as session:
         result = session.query("SELECT t, n, ok, note FROM root.s.d")
-        shown = show_table(result, Console(file=out, width=40), 10, lambda: False)
+        shown = show_table(result, terminal(out, 40), 10, lambda: False)
     assert 10 == shown
     assert all(len(line) <= 40 for line in out.getvalue().splitlines())
     assert 1 < out.getvalue().count("2023-12-31T16:00:00.000Z")

@@ -1,5 +1,6 @@
 """Runs statements and the commands of the prompt, and shows their results."""
 
+import re
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -21,6 +22,9 @@ from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.system.new_files import synced
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.wording import plural
+
+_PICTURE = re.compile(r"""(?!select\s)(?P<path>(?P<quote>['"]?).+?\.png(?P=quote))(?:\s|$)""", re.IGNORECASE)
+"""The file at the start of the arguments of `\\plot`. Its path may have spaces, with or without quotes."""
 
 HELP = """\
 A statement ends with ; or where it is complete; an empty line sends what is there.
@@ -183,7 +187,7 @@ class Statements:
                     self._switch_dialect(rest.lower())
                 self._console.print(f"the dialect is {self._session.dialect}", highlight=False, style="dim")
             case "\\i":
-                self._include(Path(rest))
+                self._include(_path_of(rest))
             case "\\plot":
                 self._plot(rest)
             case _:
@@ -213,9 +217,9 @@ class Statements:
     def _plot(self, rest: str) -> None:
         from iotdb_cluster.cli.shell.chart import curves_of, draw_in_terminal, draw_png
 
-        first, _, after = rest.partition(" ")
-        path = Path(first) if first.lower().endswith(".png") else None
-        sql = (after if path else rest).strip() or self._last_query
+        picture = _PICTURE.match(rest)
+        path = _path_of(picture["path"]) if picture else None
+        sql = (rest[picture.end() :] if picture else rest).strip() or self._last_query
         if not sql:
             raise CommandRefused("\\plot: nothing was queried yet")
         with self._cancelled_when_interrupted():
@@ -235,3 +239,9 @@ class Statements:
         if self._go_on is not None:
             taken_s = time.perf_counter() - begun - self._paused_s
             self._console.print(f"{what} in {taken_s:.3f} s", highlight=False, style="dim")
+
+
+def _path_of(argument: str) -> Path:
+    """A terminal puts quotes around the path of a file that is dropped into it."""
+    is_quoted = argument.startswith(("'", '"')) and argument.endswith(argument[0])
+    return Path(argument[1:-1] if is_quoted else argument)

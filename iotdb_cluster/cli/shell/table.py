@@ -13,6 +13,7 @@ from rich.text import Text
 from iotdb_cluster.cli.text import cell_texts, short_names
 from iotdb_cluster.client.result import TIME, Result
 from iotdb_cluster.client.tables.arrow import in_pieces
+from iotdb_cluster.types.paths import ROOT
 
 TABLE_ROWS = 500
 """Rows of one table if the output is not paged."""
@@ -22,14 +23,20 @@ LABEL_WIDTH = 22
 
 BESIDE_CELL = 2
 
+_UNLIMITED_WIDTH = 1 << 30
+_TIME_WIDTH = BESIDE_CELL + len("2024-03-05T08:00:00.123456789+01:00")
+
 
 def show_table(
     result: Result, console: Console, rows_max: int = TABLE_ROWS, go_on: Callable[[], bool] = lambda: True
 ) -> int:
     """Print tables of at most `rows_max` rows while `go_on` agrees; returns how many rows were shown.
 
-    The path that all columns have in common is printed once, above the first table.
+    The path that all columns have in common is printed once, above the first table. In a pipe or a file, a row is
+    never split or wrapped, so that `grep` finds a name with its values.
     """
+    if not console.is_terminal:
+        console = Console(file=console.file, width=_UNLIMITED_WIDTH, height=console.height)
     names = short_names(result.columns)
     labels = [TIME, *names.names] if result.has_time else names.names
     is_number = [pa.types.is_integer(kind) or pa.types.is_floating(kind) for kind in result.schema.types]
@@ -42,7 +49,7 @@ def show_table(
             break
         shown += len(part)
         columns = [cell_texts(column) for column in part.columns]
-        for places in _column_groups(labels, columns, console.width, result.has_time):
+        for places in _column_groups(labels, columns, console.width, _key_count(result)):
             rows = zip(*(columns[at] for at in places), strict=True)
             console.print(_table([labels[at] for at in places], rows, [is_number[at] for at in places]))
     if not shown:
@@ -50,12 +57,23 @@ def show_table(
     return shown
 
 
-def _column_groups(labels: list[str], columns: list[list[str]], width: int, has_time: bool) -> Iterator[list[int]]:
-    """Groups of columns that fit into the width, each with the time first. A column that is too wide is alone."""
+def _key_count(result: Result) -> int:
+    """How many columns at the front tell the rows apart: the time, and a name such as that of a series or a device."""
+    count = int(result.has_time)
+    is_string = pa.string() in result.schema.types[count : count + 1]
+    has_name = is_string and f"{ROOT}." not in result.columns[0]
+    return count + has_name
+
+
+def _column_groups(labels: list[str], columns: list[list[str]], width: int, key_count: int) -> Iterator[list[int]]:
+    """Groups of columns that fit into the width, each with the keys first. A column that is too wide is alone."""
     widths = [
         BESIDE_CELL + max(map(cell_len, (*lines_of_label(label), *columns[at]))) for at, label in enumerate(labels)
     ]
-    front = [0] if has_time else []
+    front = list(range(key_count))
+    if sum(widths) > width:
+        # A long name is wrapped. Otherwise it would leave room for only one column in each group.
+        widths[:key_count] = [min(each, max(_TIME_WIDTH, width // 2)) for each in widths[:key_count]]
     lot, used = list(front), sum(widths[at] for at in front)
     for at in range(len(front), len(labels)):
         if len(lot) > len(front) and used + widths[at] > width:
