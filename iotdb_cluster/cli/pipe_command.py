@@ -5,6 +5,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 from typing import Annotated, Any
 
 import structlog
@@ -15,12 +16,14 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes
 from iotdb_cluster.client.failover import Address, parse_addresses
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
+from iotdb_cluster.metagroup.losses import LossCause
 from iotdb_cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.node.logging import set_up_logging
 from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pace import Pace, Timer
+from iotdb_cluster.pipe.saved_values import LABELS_FILE, SavedValues
 from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.pipe.verification import Verification
+from iotdb_cluster.pipe.verification import Verdict, Verification
 from iotdb_cluster.settings import Settings, is_loopback
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.times import duration_of
@@ -35,6 +38,7 @@ log = structlog.get_logger()
 REFUSED_STATUS = 2
 """The exit status if another start would not help. A service manager should not restart the sender then."""
 _DIFFERENCES_SHOWN = 200
+_OVERWRITE = "If the edge is right, --overwrite DIRECTORY saves what the centre has there, and then replaces it"
 
 
 class _Stopped(BaseException):
@@ -50,7 +54,7 @@ def _of_centre(metavar: str, text: str, name: str, **more: Any) -> Any:
 
 
 def pipe(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="Names the pipe on both sides, such as its station.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Names the pipe on both sides, such as its edge.")],
     database: Annotated[str, _option("PATH", "The database at the edge.")],
     to: Annotated[list[str], _option("HOST:CLIENT_PORT", "Nodes of the centre, repeated or with commas.")],
     target: Annotated[
@@ -63,6 +67,13 @@ def pipe(
         bool, typer.Option("--verify", help="Only compare the sides; exit with 1 if they differ.")
     ] = False,
     adopt: Annotated[bool, typer.Option("--adopt", help="Take over a target, after this edge was restored.")] = False,
+    repair: Annotated[
+        bool, typer.Option("--repair", help="As --once, but compare all points, and send those that differ.")
+    ] = False,
+    overwrite: Annotated[
+        Path | None,
+        _option("DIRECTORY", "As --repair, but the edge wins all conflicts. The replaced values are saved here first."),
+    ] = None,
     max_kbit: Annotated[float | None, _option("NUMBER", "The most kbit/s on the link.", min=1)] = None,
     to_user: Annotated[str, _of_centre("NAME", "User name at the centre.", "USER", show_default=True)] = "root",
     to_password: Annotated[str, _of_centre("TEXT", "Password at the centre.", "PASSWORD")] = "root",
@@ -91,6 +102,9 @@ def pipe(
             check_pipe_name(name)
             if verify and (once or adopt):
                 raise CommandRefused("--verify changes nothing, so it takes neither --once nor --adopt")
+            repairs = repair or overwrite is not None
+            if verify and repairs:
+                raise CommandRefused("--verify changes nothing, so it takes neither --repair nor --overwrite")
             source_path = stored_path(database)
             target_path = stored_path(target or database)
             for path in (source_path, target_path):
@@ -108,6 +122,10 @@ def pipe(
             edge = PipeClient("at the edge", client_nodes(node), user, password, source_path, Pace(timer))
             centre = PipeClient("at the centre", nodes, to_user, to_password, target_path, pace, tls=has_tls, **files)
             centre.ca_flag = "--to-ca-file"
+            saved = None if overwrite is None else SavedValues(overwrite, centre)
+            if saved is not None:
+                saved.check_directory()
+                stack.callback(_tell_saved, saved)
         stack.callback(edge.close)
         stack.callback(centre.close)
         set_up_logging(Settings(log_file=""))
@@ -117,7 +135,10 @@ def pipe(
         if verify:
             _verify(edge, centre, options)
         else:
-            _send(centre, PipeSender(edge, centre, options, once=once, may_adopt=adopt))
+            sender = PipeSender(
+                edge, centre, options, once=once or repairs, may_adopt=adopt, repairs=repairs, saved=saved
+            )
+            _send(centre, sender)
 
 
 @contextmanager
@@ -157,11 +178,27 @@ def _send(centre: PipeClient, sender: PipeSender) -> None:
     say(f"sent {counts.points:,} points in {kilobytes:,.0f} kB{deleted}")
     if counts.expired_points:
         say(f"{counts.expired_points:,} points were older than the TTL of the centre")
+    if shortfalls := list(_shortfalls(sender)):
+        raise CommandRefused(". ".join(shortfalls))
+
+
+def _shortfalls(sender: PipeSender) -> Iterator[str]:
     if sender.pipe.left_out:
-        raise CommandRefused(f"not all series were sent: {sender.pipe.left_out}")
-    if sender.pipe.losses:
-        losses = counted(len(sender.pipe.losses), "time range")
-        raise CommandRefused(f"the sides may differ in {losses}: SHOW PIPE LOSSES at the edge lists them")
+        yield f"not all series were sent: {sender.pipe.left_out}"
+    if losses := sender.losses:
+        where = "SHOW PIPE LOSSES at the edge lists them"
+        if len(losses) > len(sender.pipe.losses):
+            where = "see the warnings above, and SHOW PIPE LOSSES at the edge"
+        yield f"the sides may differ in {counted(len(losses), 'time range')}: {where}"
+    if any(loss.cause in (LossCause.VALUES_KEPT, LossCause.LABELS_KEPT) for loss in losses):
+        yield f"The centre has kept values or labels of its own. {_OVERWRITE}"
+
+
+def _tell_saved(saved: SavedValues) -> None:
+    if saved.point_count:
+        say(f"saved {counted(saved.point_count, 'value')} of the centre in {saved.directory}, which import reads")
+    if saved.series_count:
+        say(f"saved the centre's labels of {saved.series_count:,} series in {saved.directory / LABELS_FILE}")
 
 
 def _on_signals(handler: Callable[..., None] | signal.Handlers) -> None:
@@ -181,10 +218,27 @@ def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
         ).run()
     for sentence in verdict.differences[:_DIFFERENCES_SHOWN]:
         say(sentence)
+    if verdict.skipped_points:
+        say(f"skipped {counted(verdict.skipped_points, 'point')} of the edge: older than the TTL of the centre")
     if verdict.differences:
         shown = f", of which {_DIFFERENCES_SHOWN} are shown" if len(verdict.differences) > _DIFFERENCES_SHOWN else ""
-        raise CommandRefused(f"the sides are not equal: {counted(len(verdict.differences), 'difference')}{shown}")
-    say(f"the centre has all {verdict.points:,} points of the edge" + (", and no others" * options.carries_deletes))
+        count = counted(len(verdict.differences), "difference")
+        remedy = _OVERWRITE if verdict.has_conflicts else "--repair sends what is missing at the centre"
+        raise CommandRefused(f"the sides are not equal: {count}{shown}. {remedy}")
+    say(_proof_text(verdict, with_surplus=options.carries_deletes))
+
+
+def _proof_text(verdict: Verdict, *, with_surplus: bool) -> str:
+    text = f"the centre has all {verdict.points:,} points of the edge"
+    if verdict.skipped_points:
+        text = f"the centre has the {counted(verdict.points, 'compared point')} of the edge"
+    if not with_surplus:
+        return text
+    if verdict.expired_until is None:
+        return f"{text}, and no others"
+    return (
+        f"{text}. It may have others up to {verdict.expired_until}, which the edge's expiry has reached, but none later"
+    )
 
 
 def _centre_nodes(texts: list[str]) -> list[Address]:

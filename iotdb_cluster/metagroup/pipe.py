@@ -1,15 +1,18 @@
 """What the meta group knows about one pipe, at the edge and at the centre (docs/internals/pipes.md)."""
 
+from collections.abc import Collection
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.metagroup.losses import Loss, read_losses
+from iotdb_cluster.metagroup.losses import Loss, LossCause, read_losses
+from iotdb_cluster.metagroup.pipe_notes import LEFT_OUT_MAX, PipeNotes, Protection
 from iotdb_cluster.payloads.backlogs import encode_backlog, encode_spans, read_backlog, read_spans
 from iotdb_cluster.payloads.pipes import encode_database, read_database
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, Database
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
 
 LEASE_MS = 45_000
 """A second sender may take over when the first one has made no step for so long."""
@@ -77,7 +80,7 @@ class Link(NamedTuple):
     protected_ranges: tuple[Span, ...] = (ALL_TIMES,)
     """At these times the centre may have points that the edge never had. So no delete is carried there."""
     is_adopted: bool = False
-    """True if its values at those times may be newer than the edge's. A comparison then only adds points there."""
+    """True if its values at those times may be newer than the edge's. `Pipe.protection` is more exact."""
 
     def encode(self) -> bytes:
         spans = encode_spans(self.unconfirmed) + encode_spans(self.protected_ranges)
@@ -106,9 +109,11 @@ class Pipe(NamedTuple):
     delivered_ms: int = 0
     """All that was acknowledged before this time is at the centre, or is listed here. 0 until the history is sent."""
     left_out: str = ""
-    """Names the series that the centre cannot take."""
+    """For people: names some of the series that the centre cannot take."""
     sweep: Sweep = Sweep()
     losses: tuple[Loss, ...] = ()
+    notes: PipeNotes = PipeNotes()
+    """`encode` leaves them out, because its bytes are those of format 6."""
 
     @property
     def name(self) -> str:
@@ -117,6 +122,26 @@ class Pipe(NamedTuple):
     @property
     def pending(self) -> tuple[Span, ...]:
         return *self.changes.taken, *self.changes.waiting, *self.checks.taken, *self.checks.waiting
+
+    @property
+    def protection(self) -> Protection:
+        """Until a sender has stored what differs, that may be any label, and any value in the protected ranges."""
+        if self.notes.protection is not None:
+            return self.notes.protection
+        if not self.link.is_adopted:
+            return Protection()
+        return Protection(self.link.protected_ranges, labels=SeriesRanges({ALL_SERIES: (ALL_TIMES,)}))
+
+    @property
+    def held_devices(self) -> frozenset[str]:
+        """The whole paths of the devices that have a series which is left out."""
+        return frozenset(self.options.database + series.device for series in self.notes.left_out or ())
+
+    def held_rules(self, rules: Collection[str]) -> frozenset[str]:
+        """Those rules of an expiry that must not advance, because the edge has the only copy of a left-out series."""
+        if len(self.notes.left_out or ()) >= LEFT_OUT_MAX:
+            return frozenset(rules)
+        return self.held_devices.intersection(rules)
 
     def first_pending_after(self, time: int) -> int:
         """The earliest time after this one that the pipe has yet to look at."""
@@ -223,9 +248,12 @@ class PipeView(NamedTuple):
     """The pipe with the requested name, if it reads this database."""
     incoming: IncomingPipe | None
     """The pipe that writes to this database, whatever its name is."""
+    stores_notes: bool = False
+    """True if the side has the outgoing pipe, and `Feature.PIPE_NOTES`."""
 
     def encode(self) -> bytes:
-        outgoing = each([self.outgoing] if self.outgoing else [], Pipe.encode)
+        """The part that senders of every release read."""
+        outgoing = each([_in_format_6(self.outgoing)] if self.outgoing else [], Pipe.encode)
         incoming = each([self.incoming] if self.incoming else [], IncomingPipe.encode)
         return encode_database(self.database) + i64(self.now_ms) + outgoing + incoming
 
@@ -236,3 +264,21 @@ class PipeView(NamedTuple):
         outgoing = reader.each(lambda: Pipe.read(reader), 1)
         incoming = reader.each(lambda: IncomingPipe.read(reader), 1)
         return cls(database, now_ms, next(iter(outgoing), None), next(iter(incoming), None))
+
+    def encode_notes(self) -> bytes | None:
+        """The part that format 7 adds. A sender of release 0.5.0 ignores it."""
+        if self.outgoing is None or not self.stores_notes:
+            return None
+        return self.outgoing.notes.encode() + each(self.outgoing.losses, Loss.encode)
+
+    def with_notes(self, reader: PayloadReader) -> "PipeView":
+        if self.outgoing is None:
+            raise MalformedInput(f"{reader.what} belong to no pipe")
+        outgoing = self.outgoing._replace(notes=PipeNotes.read(reader), losses=read_losses(reader))
+        return self._replace(outgoing=outgoing, stores_notes=True)
+
+
+def _in_format_6(pipe: Pipe) -> Pipe:
+    """A sender of release 0.5.0 only counts the losses, but it fails on a cause that it does not know."""
+    losses = [loss if loss.cause.is_of_format_6 else loss._replace(cause=LossCause.LEFT_OUT) for loss in pipe.losses]
+    return pipe._replace(losses=tuple(losses))

@@ -7,10 +7,12 @@ from typing import NamedTuple
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.losses import Loss, read_losses
 from iotdb_cluster.metagroup.pipe import IncomingPipe, PipeOptions, Sweep
+from iotdb_cluster.metagroup.pipe_notes import PipeNotes
 from iotdb_cluster.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.formats import Feature
 
 NO_RECORD = -1
 
@@ -65,11 +67,26 @@ class PipeAdvanced(NamedTuple):
     """The data groups have reported all changes from before `at_ms`, and the sender takes them."""
     releases: bool = False
     at_ms: int = 0
+    notes: PipeNotes = PipeNotes()
+    withdrawn: tuple[Loss, ...] = ()
+    """Losses that leave the list. The sender lists them again if they still hold."""
+
+    @property
+    def is_of_format_6(self) -> bool:
+        has_notes = self.notes != PipeNotes() or bool(self.withdrawn)
+        return not has_notes and all(loss.cause.is_of_format_6 for loss in self.losses)
 
     def encode(self) -> bytes:
         spans = encode_spans(self.sent) + encode_spans(self.checked) + encode_spans(self.without_surplus)
-        notes = each(self.losses, Loss.encode) + text(self.left_out) + self.sweep.encode()
-        return b"\2" + self.id.encode() + spans + notes + bytes((self.takes, self.releases)) + i64(self.at_ms)
+        findings = each(self.losses, Loss.encode) + text(self.left_out) + self.sweep.encode()
+        body = self.id.encode() + spans + findings + bytes((self.takes, self.releases)) + i64(self.at_ms)
+        if self.is_of_format_6:
+            return b"\2" + body
+        return b"\7" + body + self.notes.encode() + each(self.withdrawn, Loss.encode)
+
+    @classmethod
+    def read_with_notes(cls, reader: PayloadReader) -> "PipeAdvanced":
+        return cls.read(reader)._replace(notes=PipeNotes.read(reader), withdrawn=read_losses(reader))
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "PipeAdvanced":
@@ -97,7 +114,7 @@ class Resync(IntEnum):
     ALL = 2
     """The centre is new, or has gone back in time."""
     ADOPT = 3
-    """As `ALL`, but the centre's points are protected. They stem from another edge, or a later state of this one."""
+    """As `ALL`, but the centre's points are protected. They stem from elsewhere, or from a later state of the edge."""
 
 
 class PipeLinked(NamedTuple):
@@ -154,6 +171,7 @@ _READERS: dict[int, Callable[[PayloadReader], PipeStep]] = {
     4: PipeAccepted.read,
     5: lambda reader: PipeDropped(reader.text()),
     6: lambda reader: PipeLossesCleared(reader.text()),
+    7: PipeAdvanced.read_with_notes,
 }
 
 
@@ -162,6 +180,10 @@ def read_pipe_step(reader: PayloadReader) -> PipeStep:
     if number not in _READERS:
         raise MalformedInput(f"{number} is not a step of a pipe")
     return _READERS[number](reader)
+
+
+def feature_of_step(step: PipeStep) -> Feature:
+    return Feature.PIPE_NOTES if isinstance(step, PipeAdvanced) and not step.is_of_format_6 else Feature.PIPES
 
 
 def pipe_payload(step: PipeStep) -> Payload:

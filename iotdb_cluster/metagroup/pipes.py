@@ -1,15 +1,16 @@
 """The pipes in the state of the meta group, and how entries change them (docs/internals/pipes.md)."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import assert_never
 
-from iotdb_cluster.errors import ChangeRunning
+from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.metagroup.continuous_queries import PlanOutdated
 from iotdb_cluster.metagroup.continuous_query import PathTimes
 from iotdb_cluster.metagroup.continuous_query_steps import ExpiryAllowed, PipeWait, PointsChanged
-from iotdb_cluster.metagroup.losses import Loss, LossCause, joined_losses
+from iotdb_cluster.metagroup.losses import Loss, LossCause, joined_losses, read_losses
 from iotdb_cluster.metagroup.pipe import LEASE_MS, IncomingPipe, Pipe
+from iotdb_cluster.metagroup.pipe_notes import PipeNotes
 from iotdb_cluster.metagroup.pipe_steps import (
     NO_RECORD,
     PipeAccepted,
@@ -34,10 +35,12 @@ INCOMING_MAX = 2_000
 
 @dataclass(frozen=True, slots=True)
 class Pipes:
-    """An immutable value. Both tuples are sorted by name, which is unique in each."""
+    """An immutable value. The pipes of each direction are sorted by name, which is unique among them."""
 
     outgoing: tuple[Pipe, ...] = ()
     incoming: tuple[IncomingPipe, ...] = ()
+    dropped_sources: tuple[Loss, ...] = ()
+    """A loss for each outgoing pipe that has ended with its database. It stays until a person has dealt with it."""
 
     def __len__(self) -> int:
         return len(self.outgoing) + len(self.incoming)
@@ -55,6 +58,9 @@ class Pipes:
             raise PipeRefused(f"the pipe {name} was dropped at the edge, or its database was")
         return pipe
 
+    def dropped_source_of(self, name: str) -> str | None:
+        return next((loss.detail for loss in self.dropped_sources if loss.owner == name), None)
+
     def readers_of(self, database: str) -> list[Pipe]:
         return [pipe for pipe in self.outgoing if pipe.options.database == database]
 
@@ -67,7 +73,7 @@ class Pipes:
         """Raises `PipeRefused`, or `ChangeRunning` if the sender should look again."""
         match step:
             case PipeOpened():
-                return self._with([self._opened(step)])
+                return self._with([self._opened(step)])._without_dropped_source(step.options.name)
             case PipeAdvanced():
                 return self._with([_advanced(self._expecting(step.id), step)])
             case PipeLinked():
@@ -76,7 +82,10 @@ class Pipes:
                 return self._after_checkpoint(step)
             case PipeDropped(name):
                 outgoing = tuple(pipe for pipe in self.outgoing if pipe.name != name)
-                return Pipes(outgoing, tuple(pipe for pipe in self.incoming if pipe.name != name))
+                incoming = tuple(pipe for pipe in self.incoming if pipe.name != name)
+                return replace(self, outgoing=outgoing, incoming=incoming)._without_dropped_source(name)
+            case PipeLossesCleared(name) if self.dropped_source_of(name):
+                return self._without_dropped_source(name)
             case PipeLossesCleared(name):
                 return self._with([self.named(name)._replace(losses=())])
             case _:
@@ -97,6 +106,9 @@ class Pipes:
             raise ChangeRunning(
                 f"another sender runs the pipe {name}. This one takes over {LEASE_MS // 1_000} s after that has ended"
             )
+        if pipe.options.target != step.options.target and pipe.notes != PipeNotes():
+            # Another target is no restored centre, so the pipe does not own it. This rule came with the notes.
+            pipe = pipe._replace(link=pipe.link._replace(target_id=b""))
         # The new round makes the steps of the last sender void that are still on their way.
         changes = pipe.changes._replace(round=pipe.changes.round + 1)
         return pipe._replace(
@@ -145,25 +157,24 @@ class Pipes:
 
     def after_expiry(self, step: ExpiryAllowed, allowed_before: PathTimes) -> "Pipes":
         """Record what the expiry costs. Raises `PlanOutdated` if it should cost nothing, but a pipe has new work."""
-        before = dict(allowed_before)
         changed = []
-        ranges = {Span(expired_for(rule, before) + 1, time) for rule, time in step.expiry.allowed}
-        cuts = sorted(cut for cut in ranges if cut.first <= cut.last)
         for pipe in self.readers_of(step.expiry.database):
-            pending = (ALL_TIMES,) if step.pipe_wait is PipeWait.ENDS_WITHOUT_REPORT else pipe.pending
-            unsent = [span for cut in cuts for span in within(pending, cut)]
-            if unsent and step.pipe_wait is PipeWait.LASTS:
-                raise PlanOutdated(f"the pipe {pipe.name} has new work: plan the expiry again")
-            losses = [Loss(pipe.name, LossCause.EXPIRED_UNSENT, "", span.first, span.last) for span in unsent]
-            if pipe.left_out:
-                losses += [Loss(pipe.name, LossCause.EXPIRED_LEFT_OUT, "", cut.first, cut.last) for cut in cuts]
+            losses = _losses_by_expiry(pipe, step, dict(allowed_before))
             changed.append(_with_losses(pipe, losses))
         return self._with(changed)
 
-    def without(self, database: str) -> "Pipes":
+    def without(self, database: str, *, lists_loss: bool) -> "Pipes":
         """Forget the pipes from and to a dropped database."""
-        outgoing = tuple(pipe for pipe in self.outgoing if pipe.options.database != database)
-        return Pipes(outgoing, tuple(pipe for pipe in self.incoming if pipe.target.path != database))
+        ended = self.readers_of(database) if lists_loss else []
+        losses = [Loss(pipe.name, LossCause.SOURCE_DROPPED, database, *ALL_TIMES[:2]) for pipe in ended]
+        return Pipes(
+            outgoing=tuple(pipe for pipe in self.outgoing if pipe.options.database != database),
+            incoming=tuple(pipe for pipe in self.incoming if pipe.target.path != database),
+            dropped_sources=(*self.dropped_sources, *losses)[-OUTGOING_MAX:],
+        )
+
+    def _without_dropped_source(self, name: str) -> "Pipes":
+        return replace(self, dropped_sources=tuple(loss for loss in self.dropped_sources if loss.owner != name))
 
     def _with(self, pipes: Sequence[Pipe]) -> "Pipes":
         if not pipes:
@@ -179,6 +190,40 @@ class Pipes:
     @classmethod
     def read(cls, reader: PayloadReader) -> "Pipes":
         return cls(reader.each(lambda: Pipe.read(reader), 1), reader.each(lambda: IncomingPipe.read(reader), 1))
+
+    def encode_notes(self) -> bytes:
+        """The section of format 7, which follows that of format 6. Empty if there is nothing to store."""
+        notes = [pipe.notes for pipe in self.outgoing]
+        if not self.dropped_sources and all(of_pipe == PipeNotes() for of_pipe in notes):
+            return b""
+        return each(notes, PipeNotes.encode) + each(self.dropped_sources, Loss.encode)
+
+    def with_notes(self, reader: PayloadReader) -> "Pipes":
+        notes = reader.each(lambda: PipeNotes.read(reader), 3)
+        if len(notes) != len(self.outgoing):
+            raise MalformedInput(f"{reader.what}: {len(notes)} notes for {len(self.outgoing)} pipes")
+        outgoing = tuple(pipe._replace(notes=of_pipe) for pipe, of_pipe in zip(self.outgoing, notes, strict=True))
+        return Pipes(outgoing, self.incoming, read_losses(reader))
+
+
+def _losses_by_expiry(pipe: Pipe, step: ExpiryAllowed, before: Mapping[str, int]) -> list[Loss]:
+    allowed = dict(step.expiry.allowed)
+    # A device may have a rule of its own only while it is held. Without notes, the outcome is that of format 6.
+    rules = {*allowed} if pipe.notes == PipeNotes() else {*allowed, *before, *pipe.held_devices}
+
+    def cuts_of(rules: Iterable[str]) -> list[Span]:
+        ranges = {Span(expired_for(rule, before) + 1, expired_for(rule, allowed)) for rule in rules}
+        return sorted(cut for cut in ranges if cut.first <= cut.last)
+
+    pending = (ALL_TIMES,) if step.pipe_wait is PipeWait.ENDS_WITHOUT_REPORT else pipe.pending
+    unsent = [span for cut in cuts_of(rules) for span in within(pending, cut)]
+    left_out = cuts_of(pipe.held_rules(rules))
+    if (unsent or left_out) and step.pipe_wait is PipeWait.LASTS:
+        raise PlanOutdated(f"the pipe {pipe.name} has new work: plan the expiry again")
+    if pipe.left_out and pipe.notes.left_out is None:
+        left_out = cuts_of(rules)  # A sender of release 0.5.0 does not tell the devices, so none is held.
+    losses = [Loss(pipe.name, LossCause.EXPIRED_UNSENT, "", span.first, span.last) for span in unsent]
+    return losses + [Loss(pipe.name, LossCause.EXPIRED_LEFT_OUT, "", cut.first, cut.last) for cut in left_out]
 
 
 def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
@@ -204,7 +249,11 @@ def _advanced(pipe: Pipe, step: PipeAdvanced) -> Pipe:
         unconfirmed=joined([*pipe.link.unconfirmed, *finished]),
         protected_ranges=joined(subtracted(pipe.link.protected_ranges, step.without_surplus)),
     )
+    # A sender of release 0.5.0 changes only the sentence, which outdates the list.
+    notes = pipe.notes if step.left_out == pipe.left_out else pipe.notes._replace(left_out=None)
+    pipe = pipe._replace(losses=tuple(loss for loss in pipe.losses if loss not in step.withdrawn))
     return _with_losses(pipe, step.losses)._replace(
+        notes=notes.after(step.notes),
         lease_id=b"" if step.releases else pipe.lease_id,
         stepped_at_ms=step.at_ms,
         changes=changes,
@@ -228,6 +277,8 @@ def _linked(pipe: Pipe, step: PipeLinked) -> Pipe:
         checks = checks.with_taken([ALL_TIMES])
     if step.resync is Resync.ADOPT or step.target_id != link.target_id:
         link = link._replace(protected_ranges=(ALL_TIMES,), is_adopted=link.is_adopted or step.resync is Resync.ADOPT)
+    if step.resync is Resync.ADOPT:
+        pipe = pipe._replace(notes=pipe.notes._replace(protection=None))
     link = link._replace(target_id=step.target_id, checkpoint=step.checkpoint, unconfirmed=())
     return pipe._replace(changes=changes._replace(round=changes.round + 1), checks=checks, link=link)
 

@@ -53,6 +53,7 @@ MOVED_BUCKETS_SECTION = "moved buckets"
 JOBS_SECTION = "jobs"
 ZONES_SECTION = "zones"
 PIPES_SECTION = "pipes"
+PIPE_NOTES_SECTION = "pipe notes"
 TIME_BASE_SECTION = "time base"
 
 _POSITION = struct.Struct(">qq")
@@ -99,6 +100,7 @@ def encode_state(state: MetaState) -> bytes:
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
+        PIPE_NOTES_SECTION: state.pipes.encode_notes(),
         TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
         ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
@@ -172,6 +174,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, jobs=read_all(Jobs.read, name, data))
     if name == PIPES_SECTION:
         return replace(state, pipes=read_all(Pipes.read, name, data))
+    if name == PIPE_NOTES_SECTION:
+        return replace(state, pipes=read_all(state.pipes.with_notes, name, data))
     if name == UNKNOWN_DATABASES_SECTION:
         return replace(state, unknown_databases=read_all(UnknownDatabases.read, name, data))
     if name == MOVED_BUCKETS_SECTION:

@@ -64,6 +64,7 @@ from iotdb_cluster.metagroup.pipe_steps import (
     PipeLossesCleared,
     PipeOpened,
     PipeStep,
+    feature_of_step,
 )
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
@@ -374,7 +375,7 @@ class MetaState:
         return replace(self, continuous_queries=self.continuous_queries.after(change), pipes=pipes)
 
     def _after_pipe_step(self, step: PipeStep) -> "MetaState":
-        self.require(Feature.PIPES)
+        self.require(feature_of_step(step))
         if isinstance(step, PipeOpened | PipeAccepted):
             database = step.options.database if isinstance(step, PipeOpened) else step.pipe.target.path
             if database not in self.databases:
@@ -526,7 +527,7 @@ class MetaState:
     def without_database(self, path: str) -> "MetaState":
         """Remove a database or an unfinished restore, with all that belongs to it."""
         return replace(
-            self._with_pipes(self.pipes.without(path)),
+            self._with_pipes(self.pipes.without(path, lists_loss=supports(self.format, Feature.PIPE_NOTES))),
             databases=tuple(each for each in self.databases if each != path),
             generations=self.generations.without(path),
             ttls=self.ttls.without(path),

@@ -72,7 +72,7 @@ def _read_scopes(reader: PayloadReader) -> tuple[Scope, ...]:
 
 
 def encode_digests(response: DigestResponse) -> bytes:
-    head = bytes((response.is_complete,)) + _encode_expired(response.deleted) + _encode_expired(response.refused)
+    head = bytes((response.is_complete,)) + encode_expired(response.deleted) + encode_expired(response.refused)
     head += each([len(digests) for digests in response.by_scope], i32)
     if not any(response.by_scope):
         return head
@@ -84,8 +84,8 @@ def encode_digests(response: DigestResponse) -> bytes:
 
 def read_digests(reader: PayloadReader) -> DigestResponse:
     is_complete = reader.boolean()
-    deleted = _read_expired(reader)
-    refused = _read_expired(reader)
+    deleted = read_expired(reader)
+    refused = read_expired(reader)
     counts = reader.each(reader.i32, 4)
     if min(counts, default=-1) < 0:
         raise MalformedInput(f"{reader.what} lack a scope, or have a negative count")
@@ -106,11 +106,11 @@ def _read_digest_list(reader: PayloadReader, count: int) -> tuple[RangeDigest, .
     return tuple(map(RangeDigest, devices, names, points, checksums, firsts, lasts))
 
 
-def _encode_expired(times: ExpiredTimes) -> bytes:
+def encode_expired(times: ExpiredTimes) -> bytes:
     return encode_path_times(tuple(times.rules.items()))
 
 
-def _read_expired(reader: PayloadReader) -> ExpiredTimes:
+def read_expired(reader: PayloadReader) -> ExpiredTimes:
     return ExpiredTimes(dict(read_path_times(reader)))
 
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from iotdb_cluster.metagroup.losses import Loss
 from iotdb_cluster.metagroup.pipe import Pipe
-from iotdb_cluster.pipe.copier import Outcome
+from iotdb_cluster.pipe.pieces import Piece
 from iotdb_cluster.types.backlog import Span, subtracted
 
 
@@ -27,6 +27,24 @@ class Task(NamedTuple):
 
 
 @dataclass(slots=True)
+class Outcome:
+    """What has become of some spans."""
+
+    done: list[Span]
+    """Whole spans, and at the end perhaps the first part of one."""
+    points: int = 0
+    """How many the edge has at these times."""
+    without_surplus: list[Span] = field(default_factory=list)
+    losses: list[Loss] = field(default_factory=list)
+    too_old: list[Loss] = field(default_factory=list)
+    """What the centre's time to live has refused."""
+
+    @classmethod
+    def of(cls, pieces: Sequence[Piece]) -> "Outcome":
+        return cls([piece.span for piece in pieces], sum(piece.points for piece in pieces))
+
+
+@dataclass(slots=True)
 class Finished:
     """The content of the sender's next step."""
 
@@ -34,17 +52,16 @@ class Finished:
     checked: list[Span] = field(default_factory=list)
     without_surplus: list[Span] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)
+    withdrawn: list[Loss] = field(default_factory=list)
 
     def __len__(self) -> int:
-        return len(self.sent) + len(self.checked) + len(self.without_surplus) + len(self.losses)
+        return len(self.sent) + len(self.checked) + len(self.without_surplus) + len(self.losses) + len(self.withdrawn)
 
     def add(self, work: Work, outcome: Outcome) -> None:
         self.without_surplus += outcome.without_surplus
         if work is not Work.SWEEP:
             done = self.checked if work is Work.CHECK else self.sent
             done.extend(outcome.done)
-            # A sweep would list a loss again after the user has cleared it.
-            self.losses += outcome.losses
 
 
 def next_task(pipe: Pipe, finished: Finished, fresh: Iterable[Span], near: int) -> Task | None:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import accumulate
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -47,6 +47,11 @@ _CELL_BYTES = 9
 _REPETITIONS = 4
 _CA_FLAG = "--ca-file"
 _DEVICES_OF_CALL = 20_000
+
+
+class _Response(NamedTuple):
+    body: bytes
+    notes: bytes
 
 
 class PipeClient(InternalSession):
@@ -100,7 +105,7 @@ class PipeClient(InternalSession):
 
     def schema(self, expected: PipeSchema) -> PipeSchema:
         """The schema of the database. If it equals the expected one, that is returned, and only a digest is sent."""
-        body = self._ask("pipeSchema", codec.encode_database(self.database), codec.schema_digest(expected))
+        body = self._ask("pipeSchema", codec.encode_database(self.database), codec.schema_digest(expected)).body
         return codec.read_schema(PayloadReader(body, "schema")) if body else expected
 
     def count(self, scope: Scope, max_points: int) -> tuple[tuple[RangeDigest, ...], bool]:
@@ -157,7 +162,7 @@ class PipeClient(InternalSession):
 
     def write_rows(self, fencing_token: bytes, packed: bytes, route: Route | None = None) -> int:
         """Returns how many points were refused as expired."""
-        body = self._ask("pipeRows", self._sender(fencing_token), packed, route=route)
+        body = self._ask("pipeRows", self._sender(fencing_token), packed, route=route).body
         return read_all(PayloadReader.i64, "expired points", body)
 
     def remove(self, fencing_token: bytes, removals: Sequence[Removal]) -> None:
@@ -167,7 +172,7 @@ class PipeClient(InternalSession):
 
     def _count(self, request: DigestRequest) -> DigestResponse:
         response = read_all(
-            codec.read_digests, "digests", self._ask("pipeTallies", codec.encode_digest_request(request))
+            codec.read_digests, "digests", self._ask("pipeTallies", codec.encode_digest_request(request)).body
         )
         self.deleted = response.deleted
         self.refused = response.refused
@@ -176,12 +181,14 @@ class PipeClient(InternalSession):
     def _sender(self, fencing_token: bytes) -> bytes:
         return codec.encode_sender(Sender(self.database, fencing_token))
 
-    def _seen(self, body: bytes) -> PipeView:
-        view = read_all(PipeView.read, "view of a pipe", body)
+    def _seen(self, response: _Response) -> PipeView:
+        view = read_all(PipeView.read, "view of a pipe", response.body)
+        if response.notes:
+            view = read_all(view.with_notes, "the notes of a pipe", response.notes)
         self.database = view.database
         return view
 
-    def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> bytes:
+    def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> _Response:
         """A repeatable call of `Failover` would give up a count after 5 s, and start more copies of it."""
         failover = route or self.default_route
         for _ in range(_REPETITIONS if self.only_reads else 0):
@@ -189,8 +196,8 @@ class PipeClient(InternalSession):
                 return self._ask_once(failover, method, arguments)
         return self._ask_once(failover, method, arguments)
 
-    def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> bytes:
-        def attempt(login: Login, timeout_ms: int) -> bytes:
+    def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> _Response:
+        def attempt(login: Login, timeout_ms: int) -> _Response:
             if login is not self._last_logins.get(failover):
                 self._last_logins[failover] = login
                 self.login_count += 1
@@ -202,20 +209,20 @@ class PipeClient(InternalSession):
             if answer.isFinal:
                 raise PipeRefused(answer.status.statusType.message)
             check(answer.status)
-            return body
+            return _Response(body, bytes(answer.notes or b""))
 
         timeout_ms = self._timeouts_ms.get(method, TIMEOUT_MS)
         begun_s = self.pace.timer.now_s()
         try:
             with self._labelled():
-                body = failover.run(attempt, repeatable=False, timeout_ms=timeout_ms)
+                response = failover.run(attempt, repeatable=False, timeout_ms=timeout_ms)
         except OutcomeUnknown:
             # A dead link should be noticed soon, but a large schema may need minutes on a slow one.
             if 1_000 * (self.pace.timer.now_s() - begun_s) > timeout_ms / 2:
                 self._timeouts_ms[method] = min(LONGEST_TIMEOUT_MS, 2 * timeout_ms)
             raise
         self._timeouts_ms[method] = max(TIMEOUT_MS, round(4_000 * (self.pace.timer.now_s() - begun_s)))
-        return body
+        return response
 
     @contextmanager
     def _labelled(self) -> Iterator[None]:

@@ -16,13 +16,12 @@ from iotdb_cluster.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pieces import Piece, Selection
-from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, RangeDigest, Scope, times_of
+from iotdb_cluster.types.backlog import Span, subtracted
+from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, ExpiredTimes, RangeDigest, Scope, SeriesKey, times_of
+from iotdb_cluster.types.precision import LEAST_TIME
 
 READ_MAX_POINTS = 1_000
 """Series that differ are read from the centre once they have at most so many points on both sides together."""
-
-SeriesKey = tuple[str, str]
 
 
 class DifferenceKind(Enum):
@@ -52,6 +51,14 @@ class Difference(NamedTuple):
     def span(self) -> Span:
         return Span(self.first, self.last)
 
+    @property
+    def key(self) -> SeriesKey:
+        return self.device, self.name
+
+    def outside(self, times: Iterable[Span]) -> list["Difference"]:
+        """The parts at other times. Each keeps `points`, which is then an upper bound."""
+        return [self._replace(first=part.first, last=part.last) for part in subtracted([self.span], times)]
+
 
 class _SuspectRange(NamedTuple):
     """Times in which some of the selected series may differ."""
@@ -70,12 +77,24 @@ class Comparison:
 
     With `unequal_points`, the comparison is not exact: it ends at series or devices with at most so many points at the
     edge, because sending them costs less than a closer look.
+
+    A point that has expired at the edge is no surplus. But the edge takes points at such times again after its time to
+    live or its clock was corrected. `with_reopened` looks at all times of the devices to which that has happened.
     """
 
-    def __init__(self, edge: PipeClient, centre: PipeClient, *, with_surplus: bool, unequal_points: int = 0) -> None:
+    def __init__(
+        self,
+        edge: PipeClient,
+        centre: PipeClient,
+        *,
+        with_surplus: bool,
+        with_reopened: bool = False,
+        unequal_points: int = 0,
+    ) -> None:
         self._edge = edge
         self._centre = centre
         self._with_surplus = with_surplus
+        self._with_reopened = with_reopened
         self._unequal_points = unequal_points
         self.may_have_surplus = False
         """True once the centre has shown points of a device whose digests differ."""
@@ -102,8 +121,16 @@ class Comparison:
         begin, end = times_of(list(piece.digests.values())) if piece.digests else (last + 1, last)
         if not self._with_surplus:
             return begin, end
-        deleted = self._edge.deleted
+        deleted = self._expired_times()
         return (max(first, min(begin, deleted.earliest + 1)) if deleted.rules else first), last
+
+    def _expired_times(self) -> ExpiredTimes:
+        deleted = self._edge.deleted
+        if not self._with_reopened:
+            return deleted
+        refused = self._edge.refused
+        rules = {rule: deleted.of(rule) for rule in (*deleted.rules, *refused.rules)}
+        return ExpiredTimes({rule: time if time <= refused.of(rule) else LEAST_TIME for rule, time in rules.items()})
 
     def _by_devices(
         self, piece: Piece, scope: Scope, at_centre: DigestTable
@@ -147,11 +174,12 @@ class Comparison:
 
     def _wanted(self, differences: Iterable[Difference]) -> list[Difference]:
         """A surplus counts only after the edge's expiry, as the edge has told it after reading its points."""
+        deleted = self._expired_times()
         wanted = []
         for difference in differences:
             if difference.kind is not DifferenceKind.SURPLUS:
                 wanted.append(difference)
-            elif self._with_surplus and difference.last > (expired := self._edge.deleted.of(difference.device)):
+            elif self._with_surplus and difference.last > (expired := deleted.of(difference.device)):
                 wanted.append(difference._replace(first=max(difference.first, expired + 1)))
         return wanted
 

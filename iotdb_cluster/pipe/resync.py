@@ -5,16 +5,33 @@ from iotdb_cluster.metagroup.pipe_steps import Resync
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.pipes import Database, PipeRefused
 
-_ADOPT = "start the sender once with --adopt. It then adds what the centre lacks, and removes nothing"
+_ADOPT = "start the sender once with --adopt. It adds what the centre lacks, and neither replaces nor removes anything"
+
+
+def has_gone_back(pipe: Pipe, centre: PipeView) -> bool:
+    """True if the centre may lack what the pipe has sent to it, because it was restored or replaced."""
+    if _is_new(pipe):
+        return False
+    is_older = centre.incoming is not None and centre.incoming.checkpoint < pipe.link.checkpoint
+    return is_older or pipe.link.target_id != centre.database.id
+
+
+def _is_new(pipe: Pipe) -> bool:
+    """True until the pipe has been linked to its target. Only from then on does it own the target."""
+    return not pipe.link.target_id or not (pipe.link.checkpoint or pipe.taken_at_ms)
 
 
 def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool) -> Resync:
     """Raises `PipeRefused` if the centre's points may stem from elsewhere, unless the user has allowed that."""
+    if may_adopt:
+        return Resync.ADOPT
     record = centre.incoming
     link = pipe.link
     target = current_path_text(centre.database.path)
     is_same_target = link.target_id == centre.database.id
     if record is None:
+        if _is_new(pipe):
+            return Resync.ADOPT
         if not (is_same_target and link.checkpoint):
             return Resync.SINCE_CHECKPOINT if is_same_target else Resync.ALL
         reason = f"the pipe {pipe.name} was dropped at the centre, which may have taken over. To go on all the same"
@@ -24,7 +41,7 @@ def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool
             f"{record.address}, and a target has one source. Choose another target with --as. If this edge was "
             "restored, or replaces that one"
         )
-    elif record.source_created_ms != pipe.created_ms:
+    elif record.source_created_ms != pipe.created_ms or not link.target_id:
         return Resync.ADOPT  # The pipe was dropped here and is created again, or the edge is an older copy.
     elif not is_same_target or record.checkpoint < link.checkpoint:
         return Resync.ALL
@@ -35,6 +52,4 @@ def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool
             f"the centre knows a later state of the pipe {pipe.name}, so this edge is a copy or has gone back in "
             "time. If no other copy of it runs"
         )
-    if not may_adopt:
-        raise PipeRefused(f"{reason}, {_ADOPT}")
-    return Resync.ADOPT
+    raise PipeRefused(f"{reason}, {_ADOPT}")

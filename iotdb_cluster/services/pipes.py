@@ -1,6 +1,7 @@
 """The calls of the client port for the sender of a pipe (extension, since format 6)."""
 
 from iotdb_cluster.errors import MalformedInput, PathNotFound, RequestError
+from iotdb_cluster.metagroup.pipe import PipeView
 from iotdb_cluster.metagroup.pipe_steps import PipeAccepted, PipeAdvanced, PipeLinked, PipeOpened, read_pipe_step
 from iotdb_cluster.payloads import pipes as codec
 from iotdb_cluster.payloads.packed_rows import unpack_rows
@@ -37,7 +38,7 @@ class PipeService:
                 raise PathNotFound(f"there is no database {path}")
             await centre.create_target(call, self._writes, path)
             state = await call.fresh_state()
-        return _answer(call.view(state, path, name).encode())
+        return _view_answer(call.view(state, path, name))
 
     async def step(self, session_id: int, body: bytes, session: Session) -> structs.PipeAnswer:
         call = PipeCall(self._node, session)
@@ -50,7 +51,7 @@ class PipeService:
                 view = await centre.accept_pipe(call, step)
             case _:
                 raise MalformedInput("this step of a pipe belongs to a statement")
-        return _answer(view.encode())
+        return _view_answer(view)
 
     async def schema(self, session_id: int, database: bytes, known: bytes, session: Session) -> structs.PipeAnswer:
         call = PipeCall(self._node, session)
@@ -82,6 +83,10 @@ def pipe_refusal(error: RequestError) -> structs.PipeAnswer:
 
 def _answer(body: bytes) -> structs.PipeAnswer:
     return structs.PipeAnswer(status=status(), body=body)
+
+
+def _view_answer(view: PipeView) -> structs.PipeAnswer:
+    return structs.PipeAnswer(status=status(), body=view.encode(), notes=view.encode_notes())
 
 
 def _sender(data: bytes) -> Sender:

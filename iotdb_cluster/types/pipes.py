@@ -27,6 +27,9 @@ INTERVAL_RANGE_MS = (100, 31 * 86_400_000)
 
 WHOLE_DEVICE = ""
 
+SeriesKey = tuple[str, str]
+"""A device and a measurement."""
+
 _NAME = re.compile(r"\w[\w.-]{0,63}")
 
 
@@ -58,7 +61,7 @@ class RangeDigest(NamedTuple):
     last: int
 
     @property
-    def key(self) -> tuple[str, str]:
+    def key(self) -> SeriesKey:
         return self.device, self.name
 
     def with_more(self, other: "RangeDigest") -> "RangeDigest":
@@ -68,8 +71,7 @@ class RangeDigest(NamedTuple):
         return RangeDigest(self.device, self.name, self.points + other.points, checksum, first, last)
 
 
-DigestTable = dict[tuple[str, str], RangeDigest]
-"""By device and measurement."""
+DigestTable = dict[SeriesKey, RangeDigest]
 
 
 def add_digests(total: DigestTable, more: Sequence[RangeDigest]) -> None:
@@ -117,6 +119,11 @@ class ExpiredTimes:
     def earliest(self) -> int:
         """Up to this time, all devices have expired."""
         return min(self.rules.values(), default=LEAST_TIME)
+
+    @property
+    def latest(self) -> int:
+        """After this time, no device has expired."""
+        return max(self.rules.values(), default=LEAST_TIME)
 
 
 class DigestResponse(NamedTuple):

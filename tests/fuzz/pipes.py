@@ -39,7 +39,10 @@ def _as_block(data):
 
 def _applied(data):
     after = samples.PIPES.after(read_all(read_pipe_step, "step", data))
-    assert after == read_all(Pipes.read, "pipes", after.encode())
+    stored = read_all(Pipes.read, "pipes", after.encode())
+    if notes := after.encode_notes():
+        stored = read_all(stored.with_notes, "notes", notes)
+    assert after == stored
 
 
 CASES = [
@@ -50,9 +53,11 @@ CASES = [
             *samples.CALLS.values(),
             (samples.PIPES, Pipes.encode, Pipes.read),
             (samples.VIEW, PipeView.encode, PipeView.read),
+            (samples.NOTED_PIPES, Pipes.encode_notes, samples.PIPES.with_notes),
+            (samples.NOTED_VIEW, PipeView.encode_notes, samples.VIEW.with_notes),
         )
     ),
-    *((step.encode, _applied) for step in samples.STEPS),
+    *((step.encode, _applied) for step in (*samples.STEPS, samples.NOTED_STEP)),
 ]
 
 

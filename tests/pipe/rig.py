@@ -3,9 +3,12 @@
 import os
 import shlex
 import subprocess
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import datetime
+from itertools import count
 
 from iotdb_cluster.client.session import Session
 from tests.certificates import as_settings
@@ -44,6 +47,28 @@ class Site(Session):
             cells = [((name, at), value) for at, *values in result for name, value in zip(names, values, strict=True)]
         return {point: value for point, value in cells if value is not None}
 
+    @contextmanager
+    def collecting(self, series):
+        """A client writes to a series meanwhile. Yields the acknowledged points, which are complete afterwards."""
+        points = {}
+        stop = threading.Event()
+
+        def collect():
+            with Site(self.addresses, self.database) as collector:
+                for at in count(EIGHT + 100_000):
+                    collector.put(series, [at], at / 8)
+                    points[series, at] = at / 8
+                    if stop.wait(0.05):
+                        return
+
+        with ThreadPoolExecutor() as pool:
+            collected = pool.submit(collect)
+            try:
+                yield points
+            finally:
+                stop.set()
+            collected.result()
+
     def wait_until_delivered(self):
         """Wait until the pipe from this side has sent all that was acknowledged so far."""
         now_s = time.time()
@@ -75,15 +100,16 @@ class Command:
     """A command line that begins with `iotdb-cluster`. It runs in `directory`, which also gets its output."""
 
     def __init__(self, directory, line, **environment):
+        line, _, source = line.partition(" < ")
         program, *words = shlex.split(line)
         assert "iotdb-cluster" == program
         self._file = directory / f"command-{len(list(directory.glob('command-*.txt')))}.txt"
-        with self._file.open("wb") as output:
+        with self._file.open("wb") as output, (directory / (source or os.devnull)).open("rb") as typed:
             self.process = subprocess.Popen(
                 [*COMMAND, *words],
                 cwd=directory,
                 env=os.environ | environment,
-                stdin=subprocess.DEVNULL,
+                stdin=typed,
                 stdout=output,
                 stderr=output,
             )

@@ -8,9 +8,10 @@ from iotdb_cluster.columns.values import object_array
 from iotdb_cluster.metagroup import pipe_steps as steps
 from iotdb_cluster.metagroup.losses import Loss, LossCause
 from iotdb_cluster.metagroup.pipe import IncomingPipe, Link, Pipe, PipeOptions, PipeView, Sweep
+from iotdb_cluster.metagroup.pipe_notes import CentreExpiry, LeftOutSeries, PipeNotes, Protection
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.payloads import pipes as codec
-from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
 from iotdb_cluster.types.pipes import (
     Database,
     DigestRequest,
@@ -23,7 +24,8 @@ from iotdb_cluster.types.pipes import (
     Sender,
 )
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, LogicalType, Measurement
+from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
 
 _GAPS = np.array([True, False, True, True, False])
 ROWS = DeviceRows(
@@ -103,3 +105,21 @@ STEPS = [
     steps.PipeDropped("ulm"),
     steps.PipeLossesCleared("ulm"),
 ]
+
+# -- format 7 ----------------------------------------------------------------------------------------------------------
+
+NOTES = PipeNotes(
+    Protection(
+        (Span(39, 40),),
+        SeriesRanges({(".a", "v"): (Span(41, 42),)}),
+        SeriesRanges({ALL_SERIES: (ALL_TIMES,)}),
+        b"listed",
+    ),
+    (LeftOutSeries(".a", "on", LogicalType.DATE, DataType.BOOLEAN), LeftOutSeries("", "b", DataType.FLOAT, None)),
+    CentreExpiry(ExpiredTimes({"": 43}), ExpiredTimes({".**": 44})),
+)
+_NEWER_LOSS = Loss("ulm", LossCause.TOO_OLD_FOR_CENTRE, "root.plant.press", 45, 46)
+_NOTED = OUTGOING._replace(notes=NOTES, losses=(_LOSS, _NEWER_LOSS))
+NOTED_PIPES = Pipes((_NOTED,), (INCOMING,), (Loss("kiel", LossCause.SOURCE_DROPPED, "root.gone", 47, 48),))
+NOTED_VIEW = VIEW._replace(outgoing=_NOTED, stores_notes=True)
+NOTED_STEP = STEPS[1]._replace(losses=(_NEWER_LOSS,), notes=NOTES, withdrawn=(_LOSS,))

@@ -3,6 +3,8 @@
 import shlex
 from contextlib import closing
 from itertools import count
+from pathlib import Path
+from random import Random
 
 import pytest
 from typer.testing import CliRunner
@@ -25,6 +27,9 @@ from tests.process.conftest import wait_for
     ("flags", "words"),
     [
         ("--verify --once", "takes neither --once nor --adopt"),
+        ("--verify --repair", "takes neither --repair nor --overwrite"),
+        (f"--overwrite '{__file__}'", "cannot be saved in"),
+        (f"--overwrite '{Path(__file__).parent}'", "has other files"),
         ("--every 10", "choose a duration from 100ms to 31d"),
         ("--as plant", "does not begin with 'root'"),
         ("--to anna:a-secret@127.0.0.1:1", "--to has a login: set IOTDB_TO_USER"),
@@ -37,16 +42,9 @@ def test_a_wrong_option_gives_the_status_2(flags, words):
 
 
 @pytest.fixture
-def edge(tmp_path):
-    with site(tmp_path / "edge", SOURCE) as found:
-        found.put("press.bar", [EIGHT, EIGHT + 1_000])
-        yield found
-
-
-@pytest.fixture
-def centre(tmp_path):
-    with site(tmp_path / "centre", TARGET) as found:
-        yield found
+def edge(edge):
+    edge.put("press.bar", [EIGHT, EIGHT + 1_000])
+    return edge
 
 
 @pytest.fixture
@@ -71,6 +69,36 @@ class TestOnNodes:
         centre.put("pump.rpm", [7], "fast")
         edge.put("pump.rpm", [8])
         assert "root.plant.pump.rpm is DOUBLE, but TEXT at the centre" in run(edge, centre, "--once", 1)
+
+    def test_verify_does_not_claim_the_points_that_it_has_skipped(self, edge, centre, run):
+        edge.delete("press.bar", EIGHT, EIGHT + 1_000)
+        edge.put("press.bar", [1, 2, 3])
+        centre.execute(f"CREATE DATABASE {TARGET} WITH TTL=3600000")
+        run(edge, centre, "--once", 0)
+        assert [
+            "skipped 3 points of the edge: older than the TTL of the centre",
+            "the centre has the 0 compared points of the edge",
+        ] == run(edge, centre, "--verify", 0).splitlines()[-2:]
+
+    def test_drop_database_names_the_pipe_that_it_ends(self, edge, centre, run):
+        run(edge, centre, "--once", 0)
+        edge.execute(f"DROP DATABASE {SOURCE}")
+        assert "these pipes have ended with their database: ulm" in edge.warning
+
+    @pytest.mark.parametrize("packs_well", [False, True])
+    def test_a_row_that_is_too_large_is_named_and_sent_once_it_fits(self, packs_well, edge, run, tmp_path):
+        edge.put("log.text", [1_000], "a" * 3_000_000 if packs_well else Random(1).randbytes(1_500_000).hex())
+        words = "a row of 3,000,000 bytes for root.ulm.log.text at 1970-01-01T00:00:01+00:00 cannot be sent"
+        with site(tmp_path / "centre", TARGET, frame_max_mb=1, append_max_bytes=1 << 19) as centre:
+            with sending(tmp_path, pipe_line(edge.nodes, centre.nodes, "--every 200ms")) as sender:
+                wait_for(lambda: words in str(edge.rows("SHOW PIPES")), "the pipe names the row")
+                edge.put("press.bar", [EIGHT + 5_000])
+                wait_for(lambda: ("press.bar", EIGHT + 5_000) in centre.content(), "a new point arrives")
+            assert "pipe_continues" not in sender.output
+            assert words in run(edge, centre, "--once", 1)
+        with site(tmp_path / "larger", TARGET) as centre:
+            run(edge, centre, "--once", 0)
+            assert edge.content() == centre.content()
 
     def test_both_sides_show_a_failing_pipe_in_the_console_and_the_metrics(self, edge, centre, run):
         centre.put("press.bar", [7], "high")

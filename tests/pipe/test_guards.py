@@ -1,5 +1,7 @@
 """Refusals that only a rare race or mistake meets, and without which a pipe would lose points silently."""
 
+from itertools import product
+
 import pytest
 
 from iotdb_cluster.columns.expired_rows import count_expired_points
@@ -10,9 +12,10 @@ from iotdb_cluster.metagroup.continuous_query_steps import ExpiryAllowed, Points
 from iotdb_cluster.metagroup.pipe import Pipe
 from iotdb_cluster.metagroup.pipe_steps import PipeAccepted
 from iotdb_cluster.metagroup.pipes import Pipes
-from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.backlog import Backlog, Span, within
 from iotdb_cluster.types.pipes import Database, PipeRefused
-from tests.pipe.samples import INCOMING, OPTIONS, ROWS, SOURCE
+from iotdb_cluster.types.series_ranges import RANGES_MAX, SeriesRanges
+from tests.pipe.samples import INCOMING, NOTES, OPTIONS, ROWS, SOURCE
 
 
 def test_an_expiry_is_refused_if_a_late_point_came_after_it_was_planned():
@@ -25,6 +28,24 @@ def test_an_expiry_is_refused_if_a_late_point_came_after_it_was_planned():
     with_late_point = caught_up.after_changes(PointsChanged(SOURCE.path, (Span(100, 100),)))
     with pytest.raises(PlanOutdated, match="the pipe ulm has new work"):
         with_late_point.after_expiry(up_to_100, ())
+
+
+def test_an_expiry_is_refused_if_a_series_was_left_out_after_it_was_planned():
+    pipes = Pipes((Pipe(OPTIONS, "sender", 0, checks=Backlog(), notes=NOTES),))
+    with pytest.raises(PlanOutdated, match="the pipe ulm has new work"):
+        pipes.after_expiry(ExpiryAllowed(GuardedExpiry(SOURCE.path, ((f"{SOURCE.path}.**", 100),)), b"basis"), ())
+
+
+@pytest.mark.parametrize(("devices", "names", "times"), [(1, 40, 40), (40, 40, 1), (RANGES_MAX + 1, 1, 1)])
+def test_very_many_protected_ranges_are_joined_and_none_is_forgotten(devices, names, times):
+    added = [
+        ((f".d{device}", f"s{name}"), Span(device + 2 * time, device + 2 * time))
+        for device, name, time in product(range(devices), range(names), range(times))
+    ]
+    ranges = SeriesRanges().with_ranges(added)
+    assert len(ranges) <= RANGES_MAX
+    assert all(within(ranges.of(key), span) for key, span in added)
+    assert (devices > RANGES_MAX) == bool(ranges.of((".other", "s0")))
 
 
 def test_only_rows_that_have_expired_may_be_left_out():

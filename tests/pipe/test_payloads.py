@@ -126,6 +126,18 @@ def test_steps_views_and_snapshots_are_read_as_they_were_written():
     assert samples.PIPES == decode_state(encode_state(replace(story.state, pipes=samples.PIPES))).pipes
 
 
+def test_notes_are_read_as_they_were_written():
+    assert samples.NOTED_STEP == read_all(read_pipe_step, "step", samples.NOTED_STEP.encode())
+    for pipes in (samples.NOTED_PIPES, replace(samples.NOTED_PIPES, outgoing=(), incoming=())):
+        assert pipes == decode_state(encode_state(replace(Story(1).state, pipes=pipes))).pipes
+
+
+def test_the_body_of_a_view_has_nothing_that_a_sender_of_format_6_cannot_read():
+    view = read_all(PipeView.read, "view", samples.NOTED_VIEW.encode())
+    assert [True, True] == [loss.cause.is_of_format_6 for loss in view.outgoing.losses]
+    assert samples.NOTED_VIEW == read_all(view.with_notes, "notes", samples.NOTED_VIEW.encode_notes())
+
+
 def test_the_stored_bytes_are_those_of_format_6():
     stored = b"".join([samples.PIPES.encode(), *(step.encode() for step in samples.STEPS)])
     assert "1cecf2396fedfa50" == sha256(stored).hexdigest()[:16]

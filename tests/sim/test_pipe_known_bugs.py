@@ -161,3 +161,28 @@ def test_a_target_that_is_dropped_under_a_running_pipe_gets_its_tags_again():
     sites.play(story())
     assert_equal(sites)
     assert [] == sites.verify(deletes=True)
+
+
+def test_a_gap_that_is_found_later_can_be_filled_at_once():
+    """influxdb 27567: hours were missing at the receiver, while the queue was empty."""
+    sites = TwoSites()
+    sites.edge.put("kiln.heat", range(0, 100_000, 1_000))
+    sites.once()
+    sites.centre.delete("kiln.heat", 20_000, 29_000)
+    assert 1 == len(sites.verify())
+    sites.once(repairs=True)
+    assert_equal(sites)
+
+
+def test_a_proof_goes_on_past_a_series_that_one_side_lacks():
+    """tidb-tools 692: a table that only one side had kept the others from being compared."""
+    sites = TwoSites()
+    sites.edge.put("kiln.heat", [1_000])
+    sites.once()
+    sites.edge.put("kiln.gas", [2_000])
+    sites.centre.put("kiln.heat", [1_000], 2.5)
+    assert [
+        "root.plant.kiln.gas is missing at the centre",
+        "root.plant.kiln: 1 point missing at the centre, at 1970-01-01T00:00:02+00:00",
+        "root.plant.kiln: 1 point with another value at the centre, at 1970-01-01T00:00:01+00:00",
+    ] == sites.verify()

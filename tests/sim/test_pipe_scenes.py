@@ -12,7 +12,9 @@ from iotdb_cluster.metagroup.pipe_steps import Resync
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.pipe import agenda, schemas, sender, sweep
 from iotdb_cluster.pipe.comparison import Comparison
+from iotdb_cluster.pipe.conflicts import Conflicts
 from iotdb_cluster.pipe.copier import Copier
+from iotdb_cluster.pipe.lease import PipeLease
 from iotdb_cluster.requests.pipes import centre, edge
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.pipes import PipeRefused
@@ -307,7 +309,10 @@ def taking_for(wrong, taken):
     original = sender.resync_of
 
     def resync_of(pipe, source, centre, *, may_adopt):
-        found = original(pipe, source, centre, may_adopt=True)
+        try:
+            found = original(pipe, source, centre, may_adopt=may_adopt)
+        except PipeRefused:
+            found = Resync.ADOPT
         return taken if found is wrong and pipe.link.target_id else found
 
     return resync_of
@@ -352,7 +357,7 @@ STORIES = [
             (Comparison, "_wanted", lambda self, found: list(found)),
         ),
     ),
-    (an_edge_is_replaced, planting((Copier, "check", with_link("check", is_adopted=False)))),
+    (an_edge_is_replaced, planting((Conflicts, "protected_within", lambda self, key, times: []))),
     (an_edge_is_replaced, planting((Copier, "carry_deletes", with_link("carry_deletes", protected_ranges=())))),
     (
         a_replaced_edge_gets_its_series_only_later,
@@ -367,9 +372,15 @@ STORIES = [
     (an_outdated_write_arrives_late, planting((centre, "_fenced_state", takes_any_fencing_token))),
     (
         a_series_has_another_type_at_the_centre,
-        planting((schemas, "unfit_text", lambda database, device, mine, theirs: "")),
+        planting((sender, "left_out_text", lambda database, series: "")),
     ),
-    (a_series_has_another_type_at_the_centre, planting((pipes, "_advanced", ignoring_left_out(pipes._advanced)))),
+    (
+        a_series_has_another_type_at_the_centre,
+        planting(
+            (pipes, "_advanced", ignoring_left_out(pipes._advanced)),
+            (PipeLease, "check_again", lambda self, spans: None),
+        ),
+    ),
     (
         somebody_deletes_points_at_the_centre,
         planting((sweep.DailySweep, "is_due", staticmethod(lambda pipe, now_ms: False))),
@@ -498,7 +509,8 @@ def test_many_deletes_and_late_points_share_their_round_trips():
         sites.edge.put("pump.rpm", [time - 3_600_000])
     sites.calls.clear()
     sites.once(deletes=True)
-    assert [3, 1, 1] == [sites.calls.count(method) for method in ("pipeTallies", "pipeRows", "pipeRemovals")]
+    # A sender also asks for the centre's expired times when it connects.
+    assert [1 + 3, 1, 1] == [sites.calls.count(method) for method in ("pipeTallies", "pipeRows", "pipeRemovals")]
     assert_equal(sites)
 
 
@@ -562,7 +574,7 @@ def test_a_second_source_does_not_report_in_place_of_the_first_one():
 def test_a_loop_is_refused():
     sites = begun()
     sites.once()
-    sites.edge, sites.centre = sites.centre, sites.edge
+    sites.turn_round()
     with pytest.raises(PipeRefused, match="would close a loop"):
         sites.once(name="back")
 

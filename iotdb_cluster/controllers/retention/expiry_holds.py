@@ -1,7 +1,6 @@
 """Decides how far a database may expire while continuous queries or pipes have yet to read its points."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import product
 
 from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
@@ -26,7 +25,7 @@ class ExpiryHolds:
     """The expiry of one guarded database, by one state of the meta group and one time.
 
     A query holds the points of the devices that it reads, from its first pending window on. A pipe holds those of all
-    devices, from its first pending time on.
+    devices, from its first pending time on, and all points of a device with a series that it leaves out.
     """
 
     def __init__(self, state: MetaState, database: str, time_ns: int) -> None:
@@ -139,10 +138,19 @@ class ExpiryHolds:
         self, allowed: Mapping[str, int], pipes: Sequence[Pipe], *, knows_changes: bool = True
     ) -> dict[str, int]:
         """Allow nothing more from the first time on that a pipe has yet to send."""
-        held, before = dict(allowed), dict(self._guard.allowed)
-        for pipe, rule in product(pipes, allowed):
-            deleted = expired_for(rule, before)
-            held[rule] = min(held[rule], pipe.first_pending_after(deleted) - 1 if knows_changes else deleted)
+        before = dict(self._guard.allowed)
+        rules = {*allowed, *before, *(device for pipe in pipes for device in pipe.held_devices)}
+        held = {rule: expired_for(rule, allowed) for rule in rules}
+        for pipe in pipes:
+            stopped = pipe.held_rules(rules) if knows_changes else rules
+            for rule in rules:
+                deleted = expired_for(rule, before)
+                held[rule] = min(held[rule], deleted if rule in stopped else pipe.first_pending_after(deleted) - 1)
+        # A held device keeps a rule of its own until it has caught up with the rule above it.
+        for rule in sorted(rules - allowed.keys()):
+            time = held.pop(rule)
+            if time != expired_for(rule, held):
+                held[rule] = time
         return held
 
     def _latest_of(self, query: ContinuousQuery, times: Mapping[str, int]) -> int:

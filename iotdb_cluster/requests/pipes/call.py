@@ -3,19 +3,20 @@
 from datetime import UTC
 from hashlib import blake2b
 
-from iotdb_cluster.errors import ChangeRunning
+from iotdb_cluster.errors import ChangeRunning, ValueRefused
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.pipe import PipeView
-from iotdb_cluster.metagroup.pipe_steps import PipeStep, pipe_payload
+from iotdb_cluster.metagroup.pipe_steps import PipeStep, feature_of_step, pipe_payload
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.requests.sessions import Session
-from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.pipes import Database
+from iotdb_cluster.types.paths import check_device
+from iotdb_cluster.types.pipes import Database, PipeRefused
 
 USE_PIPE = "USE_PIPE"
 
@@ -55,13 +56,32 @@ class PipeCall:
 
     async def enter(self, state: MetaState, step: PipeStep) -> MetaState:
         """Log a step. It is tried here first, because a refusal by another node would come without its type."""
+        state.require(feature_of_step(step))
         state.pipes.after(step)
         await self.node.group_client.one(META_GROUP, plan_of(pipe_payload(step)), self.node.context.write_deadline())
         return await self.fresh_state()
 
     def view(self, state: MetaState, path: str, name: str) -> PipeView:
         outgoing = next((pipe for pipe in state.pipes.readers_of(path) if pipe.name == name), None)
-        return PipeView(database_in(state, path), self.now_ms, outgoing, state.pipes.writer_of(path))
+        stores_notes = outgoing is not None and supports(state.format, Feature.PIPE_NOTES)
+        return PipeView(database_in(state, path), self.now_ms, outgoing, state.pipes.writer_of(path), stores_notes)
+
+
+def check_namesake(state: MetaState, name: str, source: Database) -> None:
+    """Refuse a new pipe whose name a pipe of the other direction has, unless they are the two ends of one pipe.
+
+    The job of a sender and DROP PIPE know only the name, so they would take both for one.
+    """
+    sources = [pipe.source for pipe in state.pipes.incoming if pipe.name == name]
+    sources += [database_in(state, pipe.options.database) for pipe in state.pipes.outgoing if pipe.name == name]
+    if any(other.id != source.id for other in sources):
+        raise PipeRefused(f"this cluster has a pipe {name} in the other direction: choose another name")
+
+
+def check_inside(database: str, device: str) -> None:
+    if device and not device.startswith("."):
+        raise ValueRefused(f"{device[:80]!r} is no path within {database}")
+    check_device(database + device)
 
 
 def database_in(state: MetaState, path: str) -> Database:

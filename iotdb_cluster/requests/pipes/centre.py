@@ -8,7 +8,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import DeviceRows, block_of
 from iotdb_cluster.columns.expired_rows import count_expired_points
-from iotdb_cluster.errors import ChangeRunning, PathNotFound, ValueRefused
+from iotdb_cluster.errors import ChangeRunning, PathNotFound
 from iotdb_cluster.metagroup.pipe import PipeView
 from iotdb_cluster.metagroup.pipe_steps import PipeAccepted
 from iotdb_cluster.metagroup.state import MetaState
@@ -16,7 +16,7 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
 from iotdb_cluster.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP
-from iotdb_cluster.requests.pipes.call import PipeCall
+from iotdb_cluster.requests.pipes.call import PipeCall, check_inside, check_namesake
 from iotdb_cluster.requests.pipes.contents import Columns, columns_of, schema_of
 from iotdb_cluster.requests.pipes.edge import check_id
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
@@ -52,6 +52,8 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
         check_id(identifier)
     state = await call.state_with(pipe.target)
     call.permissions.require(INSERT_TIMESERIES, [pipe.target.path])
+    if all(known.name != pipe.name for known in state.pipes.incoming):
+        check_namesake(state, pipe.name, pipe.source)
     pipe = pipe._replace(
         source=pipe.source._replace(path=safe_text(pipe.source.path)),
         left_out=safe_text(pipe.left_out),
@@ -77,7 +79,7 @@ async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: P
     target = sender.target.path
     call.permissions.require(CREATE_TIMESERIES, [target])
     for device in (*wanted.devices, *(path for path, _ in wanted.tag_keys)):
-        _check_inside(target, device)
+        check_inside(target, device)
     if wanted.tag_keys:
         for path, keys in wanted.tag_keys:
             paths.check_device(".".join((target + path, *map(paths.node_of, keys))))
@@ -117,7 +119,7 @@ async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Remov
     target = sender.target.path
     series = [paths.series_path(target + removal.device, removal.name) for removal in removals]
     for path, removal in zip(series, removals, strict=True):
-        _check_inside(target, removal.device)
+        check_inside(target, removal.device)
         paths.check_measurement(removal.name)
         paths.check_series(path)
     with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(dict.fromkeys(series))):
@@ -140,12 +142,6 @@ async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:
     if pipe is None or pipe.fencing_token != sender.fencing_token:
         raise ChangeRunning(f"the pipe to {sender.target.path} was dropped at the centre, or has another sender")
     return state
-
-
-def _check_inside(target: str, device: str) -> None:
-    if device and not device.startswith("."):
-        raise ValueRefused(f"{device[:80]!r} is no path within {target}")
-    paths.check_device(target + device)
 
 
 def _check_columns(rows: DeviceRows, known: Columns) -> None:

@@ -17,7 +17,7 @@ from iotdb_cluster.query.remote.calls import ChangesRequest
 from iotdb_cluster.requests.audit import audited
 from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.permissions import READ_TIMESERIES
-from iotdb_cluster.requests.pipes.call import USE_PIPE, PipeCall, database_in
+from iotdb_cluster.requests.pipes.call import USE_PIPE, PipeCall, check_inside, check_namesake, database_in
 from iotdb_cluster.requests.regions import RegionPlan
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
@@ -25,6 +25,7 @@ from iotdb_cluster.types.jobs import safe_text
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.pipes import check_pipe_name
 from iotdb_cluster.types.plans import TakeChangesPlan
+from iotdb_cluster.types.sizes import CALL_BYTES
 
 _SPANS_MAX = 4_096
 _ID_MAX_BYTES = 16
@@ -36,10 +37,16 @@ async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
     check_id(step.lease_id)
     state = await _permitted_state(call, options.database)
     step = step._replace(options=options, user=call.session.user, at_ms=call.now_ms)
-    if state.pipes.find(options.name) is None:
+    known = state.pipes.find(options.name)
+    if known is None:
+        if step.may_create:
+            check_namesake(state, options.name, database_in(state, options.database))
         with audited("CreatePipe", options, call.session.user, call.session.login.address):
             state = await call.enter(state, step)
     else:
+        if known.options.carries_deletes and not options.carries_deletes:
+            # From this step on, the pipe ignores deletes. Those from before must become pending, to be listed.
+            await node.group_client.retry_while_moving(partial(_collect, call, options.database), call.deadline)
         state = await call.enter(state, step)
     await GuardedExpiries(node.context, node.cluster, node.group_client).guard(options.database, call.deadline)
     return call.view(state, options.database, options.name)
@@ -54,6 +61,8 @@ async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeV
         check_id(step.target_id)
     else:
         step = _bounded(step)._replace(at_ms=call.now_ms)
+        for series in step.notes.left_out or ():
+            check_inside(database, series.device)
         if step.takes:
             await call.node.group_client.retry_while_moving(partial(_collect, call, database), call.deadline)
     return call.view(await call.enter(state, step), database, step.id.name)
@@ -76,9 +85,11 @@ def _checked(options: PipeOptions) -> PipeOptions:
 
 
 def _bounded(step: PipeAdvanced) -> PipeAdvanced:
-    count = sum(map(len, (step.sent, step.checked, step.without_surplus, step.losses)))
+    count = sum(map(len, (step.sent, step.checked, step.without_surplus, step.losses, step.withdrawn)))
     if count > _SPANS_MAX:
         raise ValueRefused(f"a step of a pipe has {count} ranges of times, but the limit is {_SPANS_MAX}")
+    if (size := len(step.notes.encode())) > CALL_BYTES:
+        raise ValueRefused(f"the notes of a pipe have {size} bytes, but the limit is {CALL_BYTES}")
     losses = tuple(loss._replace(owner=step.id.name, detail=safe_text(loss.detail)) for loss in step.losses)
     return step._replace(losses=losses, left_out=safe_text(step.left_out))
 

@@ -1,22 +1,23 @@
 """Executes SHOW PIPES, SHOW PIPE LOSSES, ALTER PIPE and DROP PIPE."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import tzinfo
 from functools import partial
 from typing import NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.retention.pipe_reports import holds_expiry, reason_of_loss
+from iotdb_cluster.controllers.retention.pipe_reports import holds_expiry
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.metagroup.jobs import Job
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.pipe import IncomingPipe, Pipe
+from iotdb_cluster.metagroup.pipe_loss_texts import reason_of_loss
 from iotdb_cluster.metagroup.pipe_steps import PipeDropped, PipeLossesCleared, pipe_payload
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.requests.permissions import MAINTAIN, READ_TIMESERIES, Permissions
-from iotdb_cluster.requests.pipes.call import USE_PIPE
+from iotdb_cluster.requests.pipes.call import USE_PIPE, database_in
 from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.ttl_changes import databases_of_rule
 from iotdb_cluster.sql.names import current_path_text
@@ -25,6 +26,7 @@ from iotdb_cluster.types.datetimes import exact_time_text, time_text
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.jobs import JobState, JobTrouble
 from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.time_zones import zone_of
@@ -57,10 +59,12 @@ async def show_pipes(node: NodeParts, session: Session, deadline: Deadline, *, w
 async def show_pipe_losses(node: NodeParts, session: Session, deadline: Deadline) -> Answer:
     await node.cluster.catch_up(deadline)
     text_of = partial(exact_time_text, zone=zone_of(session.time_zone), precision=node.precision)
+    dropped_sources = node.cluster.ready_state().pipes.dropped_sources
+    losses = [loss for pipe in _outgoing(node, session) for loss in pipe.losses]
+    losses += [loss for loss in dropped_sources if _may_read(node, session, loss.detail)]
     rows: list[tuple[Cell, ...]] = [
-        (pipe.name, text_of(loss.first), text_of(loss.last), reason_of_loss(loss))
-        for pipe in _outgoing(node, session)
-        for loss in sorted(pipe.losses, key=lambda loss: loss.first)
+        (loss.owner, text_of(loss.first), text_of(loss.last), reason_of_loss(loss))
+        for loss in sorted(losses, key=lambda loss: (loss.owner, loss.first))
     ]
     return table_answer([(name, DataType.TEXT) for name in _LOSS_COLUMNS], rows)
 
@@ -78,6 +82,8 @@ async def change_pipe(
     permissions.require(USE_PIPE if is_drop else MAINTAIN, [ROOT])
     databases = [pipe.target.path for pipe in state.pipes.incoming if is_drop and pipe.name == name]
     databases += [] if outgoing is None else [outgoing.options.database]
+    if dropped_source := state.pipes.dropped_source_of(name):
+        databases.append(dropped_source)
     if not databases:
         if isinstance(statement, DropPipe) and statement.if_exists:
             return ""
@@ -86,10 +92,41 @@ async def change_pipe(
     step = PipeDropped(name) if is_drop else PipeLossesCleared(name)
     await node.group_client.one(META_GROUP, plan_of(pipe_payload(step)), deadline)
     await node.cluster.catch_up(deadline)
-    if is_drop and outgoing is not None and holds_expiry(state, outgoing, node.agreed_time_ns()):
-        database = current_path_text(outgoing.options.database)
-        return f"expired points of {database} have waited for the pipe {name}. They are deleted now, without being sent"
-    return ""
+    if not is_drop or outgoing is None:
+        return ""
+    return ". ".join(_warnings_of_drop(state, outgoing, node.agreed_time_ns()))
+
+
+def _warnings_of_drop(state: MetaState, pipe: Pipe, time_ns: int) -> Iterator[str]:
+    name = pipe.name
+    database = current_path_text(pipe.options.database)
+    if holds_expiry(state, pipe, time_ns):
+        yield f"expired points of {database} have waited for the pipe {name}. They are deleted now, without being sent"
+    for incoming in state.pipes.incoming:
+        # Release 0.5.0 has allowed two pipes of one name in a chain.
+        if incoming.name == name and incoming.source.id != database_in(state, pipe.options.database).id:
+            target = current_path_text(incoming.target.path)
+            yield f"DROP PIPE has dropped two pipes {name}: the incoming one to {target}, and the one from {database}"
+
+
+def warning_of_dropped_sources(state: MetaState, databases: Sequence[str]) -> str:
+    """For DROP DATABASE, by the state before it."""
+    names = [pipe.name for database in databases for pipe in state.pipes.readers_of(database)]
+    if not names:
+        return ""
+    return (
+        f"these pipes have ended with their database: {', '.join(names)}. Their centres keep what was sent, and get "
+        "no new points until you start the sender once with --adopt"
+    )
+
+
+def warning_of_deleted_series(state: MetaState, patterns: Sequence[str]) -> str:
+    """For DELETE TIMESERIES. Only the user of a pipe with --deletes expects the centre to follow."""
+    pipes = [pipe for pipe in state.pipes.outgoing if pipe.options.carries_deletes]
+    names = [pipe.name for pipe in pipes if overlap(patterns, [pipe.options.database + BELOW])]
+    if not names:
+        return ""
+    return f"DELETE TIMESERIES is not replicated, so the centres of these pipes keep the series: {', '.join(names)}"
 
 
 def warning_of_holding_pipes(node: NodeParts, rule: str) -> str:

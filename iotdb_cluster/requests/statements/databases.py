@@ -13,7 +13,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.payloads.entries import encode_close_file
 from iotdb_cluster.query.context import CONSISTENCY_STRONG
-from iotdb_cluster.requests.pipes.statements import warning_of_holding_pipes
+from iotdb_cluster.requests.pipes.statements import warning_of_dropped_sources, warning_of_holding_pipes
 from iotdb_cluster.requests.statements.clock import warning_of_ignored_jump
 from iotdb_cluster.requests.statements.continuous_queries import warning_of_waiting_expiry
 from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
@@ -126,6 +126,7 @@ class DatabaseStatements:
                     raise MetadataRefused(f"{path} is not a database; nothing was deleted")
         self._update.affected += found
         await self._writes.databases.drop(found, self._deadline)
+        self._update.warn(warning_of_dropped_sources(state, found))
 
     # -- times to live -----------------------------------------------------------------------------------------------
 

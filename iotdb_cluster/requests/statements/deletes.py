@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import PathNotFound
+from iotdb_cluster.requests.pipes.statements import warning_of_deleted_series
 from iotdb_cluster.requests.statements.clock import check_now_for_delete
 from iotdb_cluster.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.requests.statements.update_context import UpdateContext
@@ -59,6 +60,7 @@ class DeleteStatements:
             )
         self._update.affected += distinct
         await self._writes.delete_series(distinct, self._deadline, self._series)
+        self._update.warn(warning_of_deleted_series(self._update.node.cluster.ready_state(), distinct))
         self._update.warn_of_unmatched([pattern for pattern in targets if not targets[pattern]], "series")
 
     async def _unmatched(self, targets: Mapping[str, Sequence[str]]) -> list[str]:

@@ -1,9 +1,12 @@
 """An edge and a centre as two simulated clusters, and the real sender of a pipe between them."""
 
+import json
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from random import Random
 from unittest.mock import patch
+
+import pyarrow.parquet
 
 from iotdb_cluster.client import logins
 from iotdb_cluster.client.admin.health.checks import find_problems
@@ -13,6 +16,7 @@ from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pace import Pace, Timer
+from iotdb_cluster.pipe.saved_values import SavedValues
 from iotdb_cluster.pipe.sender import PipeSender
 from iotdb_cluster.pipe.verification import Verification
 from iotdb_cluster.types.pipes import PipeRefused
@@ -50,6 +54,24 @@ class Site(QueryScene):
             found |= {(series, time): value for time, value in self.rows(f"SELECT {name} FROM {device}")}
         return found
 
+    def tag(self, series, value):
+        self.sql(f"ALTER TIMESERIES {self.database}.{series} UPSERT TAGS(unit='{value}')")
+
+    def tags(self):
+        """The value of the tag of each series that has one."""
+        rows = self.rows(f"SHOW TIMESERIES {self.database}.**")
+        return {row[1][len(self.database) + 1 :]: json.loads(row[7])["unit"] for row in rows if row[7]}
+
+    def restore(self, content):
+        """As after the restore of a backup, the database has another id, and no pipe."""
+        self.sql(f"DROP DATABASE {self.database}")
+        self.sql(f"CREATE DATABASE {self.database}")
+        times = {}
+        for (series, time), value in content.items():
+            times.setdefault((series, value), []).append(time)
+        for (series, value), of_value in times.items():
+            self.put(series, of_value, value)
+
     def losses(self):
         return [loss for pipe in self.leader().node.cluster.state.pipes.outgoing for loss in pipe.losses]
 
@@ -72,6 +94,17 @@ class Site(QueryScene):
     def low_disk(self):
         with patch.object(self.nodes[-1].disk, "free_bytes", return_value=3 << 20):
             yield
+
+
+def saved_points(directory):
+    """The series, time and value of each point that `overwrite` has saved."""
+    points = set()
+    for path in directory.glob("*.parquet"):
+        for row in pyarrow.parquet.read_table(path).to_pylist():
+            time = round(1_000 * row.pop("Time").timestamp())
+            device = row.pop("Device").split(".", 2)[2]
+            points |= {(f"{device}.{name.partition('(')[0]}", time, row[name]) for name in row if row[name] is not None}
+    return points
 
 
 class TwoSites:
@@ -108,10 +141,14 @@ class TwoSites:
             if self.timer.now_s() >= until_s - 1e-6:
                 return
 
-    def sender(self, *, name="ulm", deletes=False, users=(("root", "root"),) * 2, max_kbit=None, **options):
+    def sender(
+        self, *, name="ulm", deletes=False, users=(("root", "root"),) * 2, max_kbit=None, overwrite=None, **options
+    ):
         settings = PipeOptions(name, self.edge.database, "centre", self.centre.database, INTERVAL_MS, deletes)
         with self._connected():
-            return PipeSender(*self._sides(users, max_kbit), settings, random_bytes=self._random.randbytes, **options)
+            edge, centre = self._sides(users, max_kbit)
+            saved = None if overwrite is None else SavedValues(overwrite, centre)
+            return PipeSender(edge, centre, settings, saved=saved, random_bytes=self._random.randbytes, **options)
 
     def once(self, **options):
         sender = self.sender(once=True, **options)
@@ -141,9 +178,15 @@ class TwoSites:
         return sender
 
     def verify(self, *, deletes=False):
+        return self.verdict(deletes=deletes).differences
+
+    def verdict(self, *, deletes=False):
         with self._connected():
             sides = self._sides((("root", "root"),) * 2, None)
-            return Verification(*sides, "ulm", with_surplus=deletes, show=lambda note: None).run().differences
+            return Verification(*sides, "ulm", with_surplus=deletes, show=lambda note: None).run()
+
+    def turn_round(self):
+        self.edge, self.centre = self.centre, self.edge
 
     def deliver_delayed(self):
         while self.delayed:

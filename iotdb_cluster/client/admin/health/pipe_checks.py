@@ -19,7 +19,7 @@ def lagging(survey: Survey) -> Iterator[Finding]:
             yield _about(
                 pipe,
                 f"has not caught up for {duration_text(pipe.lag_s)}.{held} Check its sender and its link, and SHOW "
-                f"PIPES DETAILS. If it is gone for good, run DROP PIPE {quoted(pipe.name)}",
+                f"PIPES DETAILS. If it is gone for good, {drop_advice(pipe.name)}",
             )
 
 
@@ -28,8 +28,10 @@ def failing(survey: Survey) -> Iterator[Finding]:
         if pipe.leaves_out:
             yield _about(
                 pipe,
-                f"leaves out series: {pipe.left_out or 'SHOW PIPES names them'}. Delete such a series at the centre, "
-                "and the pipe sends it again with its history.",
+                f"leaves out series: {pipe.left_out or 'SHOW PIPES names them'}. The centre may have the only copy of "
+                "their older points. So copy such a series there to another path with SELECT INTO, and delete it only "
+                "if both have the same count. The pipe then sends the points that the edge has. "
+                "See 'A series is left out' in docs/pipes.md.",
             )
 
 
@@ -41,8 +43,13 @@ def points_lost(survey: Survey) -> Iterator[Finding]:
                 pipe,
                 f"could not make its sides equal in {counted(pipe.losses, 'time range')}{example}. "
                 "At the edge, SHOW PIPE LOSSES lists them, "
-                f"and ALTER PIPE {quoted(pipe.name)} CLEAR LOSSES ends this warning.",
+                f"and ALTER PIPE {quoted(pipe.name)} CLEAR LOSSES ends this warning. "
+                "See 'No loss is silent' in docs/pipes.md.",
             )
+
+
+def drop_advice(name: str) -> str:
+    return f"back up the edge to save its unsent points, and run DROP PIPE {quoted(name)}"
 
 
 def _about(pipe: PipeReport, predicate: str) -> Finding:
