@@ -213,6 +213,20 @@ def pipes_of_format_6(session, turn, address):
     session.insert_row("root.piped.d", first + 50, ["v"], [-1.5])
 
 
+def pipes_of_format_7(session, turn, address):
+    """A pipe protects a value and a tag of its target. That of the first turn then ends with its database."""
+    source, target = f"root.source{turn}", f"root.target{turn}"
+    session.insert_row(f"{source}.d", 5, ["v"], [0.5])
+    session.insert_row(f"{target}.d", 5, ["v"], [1.5])
+    session.execute(f"ALTER TIMESERIES {target}.d.v ADD TAGS unit=bar")
+    words = ["pipe", f"kept{turn}", "--node", address, "--database", source, "--to", address, "--as", target]
+    command = [sys.executable, "-m", "iotdb_cluster.cli.main", *words, "--once", "--every", "31d"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "--overwrite" in done.stderr, done.stderr
+    if turn == 1:
+        session.execute(f"DROP DATABASE {source}")
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -233,3 +247,5 @@ if __name__ == "__main__":
                 queries_of_format_6(session, turn)
                 jobs_of_format_6(session, turn)
                 pipes_of_format_6(session, turn, address)
+            if number >= 7:
+                pipes_of_format_7(session, turn, address)

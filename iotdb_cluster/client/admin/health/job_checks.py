@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from iotdb_cluster.client.admin.health.pipe_checks import drop_advice
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.sql.names import quoted
@@ -16,11 +17,11 @@ def silent(survey: Survey) -> Iterator[Finding]:
         age = duration_text(job.report_age_s)
         what = f"stopped {age} ago" if job.state == "stopped" else f"has not reported for {age}"
         last_words = f" Its last report said: {job.reason.rstrip('.')}." if job.reason else ""
-        drop = "DROP PIPE" if job.kind == PIPE_JOB else f"DROP JOB {job.kind}"
+        drop = drop_advice(job.name) if job.kind == PIPE_JOB else f"run DROP JOB {job.kind} {quoted(job.name)}"
         yield about_job(
             job,
             f"{what}.{last_words} Start it again, or check its log and its way to the cluster. If it is gone for "
-            f"good, run {drop} {quoted(job.name)}",
+            f"good, {drop}",
         )
 
 
