@@ -1,5 +1,6 @@
 """The routes of the gateway: each URL path with its handler."""
 
+import re
 from functools import partial
 
 from starlette.applications import Starlette
@@ -16,6 +17,12 @@ from iotdb_cluster.gateway.rest import calls as rest
 from iotdb_cluster.gateway.rest import grafana
 from iotdb_cluster.gateway.series_metrics import series_metrics
 from iotdb_cluster.gateway.surveys import Surveyor
+
+_WITH_STATEMENTS = re.compile(
+    r"/rest/v\d/(query|nonQuery|fastLastQuery)|/grafana/v1/(query/expression|node|variable)|/metrics/series"
+    r"|/api/(sql|tree|search|standard_sql|standard_sql/tables)"
+)
+"""The paths whose requests may run a long statement."""
 
 
 def application(gateway: Gateway) -> Starlette:
@@ -76,5 +83,7 @@ def application(gateway: Gateway) -> Starlette:
     ):
         for route, handler in handlers.items():
             *methods, path = route.split()
-            routes.append(Route(path, partial(gateway.serve, path, handler, errors), methods=methods))
+            runs_statements = _WITH_STATEMENTS.fullmatch(path) is not None
+            serve = partial(gateway.serve, path, handler, errors, runs_statements=runs_statements)
+            routes.append(Route(path, serve, methods=methods))
     return Starlette(routes=[*routes, Mount("/", Console())])

@@ -1,15 +1,15 @@
 """Runs the handler of an HTTP request in a thread, within the limits of the gateway, and answers its errors."""
 
+import asyncio
 import base64
 import threading
 import time
 import zlib
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property, partial
 from http import HTTPStatus
-from typing import TypeVar
 from urllib.parse import parse_qsl
 
 import anyio
@@ -24,15 +24,15 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.gateway.browsers import RESPONSE_HEADERS, Browser, Sender, browser_of
 from iotdb_cluster.gateway.login_queue import LoginQueue
-from iotdb_cluster.gateway.sessions import Account, PooledSession, Sessions
+from iotdb_cluster.gateway.sessions import Account, Departure, PooledSession, Sessions
 from iotdb_cluster.gateway.settings import GatewaySettings
+from iotdb_cluster.gateway.threads import ThreadQueue, WorkKind, kind_of_work
 from iotdb_cluster.types.identity import caller_ip
 from iotdb_cluster.types.refused_writes import is_listed
 from iotdb_cluster.types.report import SECONDS
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 DEFAULT_LOGIN = ("root", "root")
 GZIP = 31
 """The `wbits` argument with which zlib expects a gzip header."""
@@ -65,6 +65,7 @@ class Call:
     """Counts more bytes of bodies until the request ends; raises `Busy` if there is no room for them."""
     browser: Browser | None = None
     """None if a program has sent the request."""
+    departure: Departure = field(default_factory=Departure)
 
     @cached_property
     def body(self) -> bytes:
@@ -129,7 +130,7 @@ class Call:
         """
         account = self.account._replace(todays_sql=for_user_sql and self.request.headers.get("sql") != "2020")
         timeout_ms = timeout_ms or self.gateway.settings.query_timeout_ms
-        return self.gateway.sessions.of(account, timeout_ms, self.client)
+        return self.gateway.sessions.of(account, timeout_ms, self.client, departure=self.departure)
 
     @contextmanager
     def session_for_rows(self) -> Iterator[PooledSession]:
@@ -185,11 +186,13 @@ class Gateway:
             ("path", "status"),
             registry=self.registry,
         )
-        self._threads = anyio.CapacityLimiter(settings.threads)
+        self.threads = {kind: ThreadQueue(settings) for kind in WorkKind}
         self._held_bytes = 0
         self._held_guard = threading.Lock()
 
-    async def serve(self, path: str, handler: Handler, answer_error: AnswerError, request: Request) -> Response:
+    async def serve(
+        self, path: str, handler: Handler, answer_error: AnswerError, request: Request, *, runs_statements: bool
+    ) -> Response:
         """Run `handler` in a thread. `answer_error` makes responses of its errors. `path` is that of the route."""
         begun_at_s, held = time.perf_counter(), 0
 
@@ -208,7 +211,7 @@ class Gateway:
                 raise HttpRefused(HTTPStatus.FORBIDDEN, text)
             call = Call(request, await self._body(request, hold), self, hold, browser)
             async with self._logins.turn(call.client, call.claimed_account):
-                response = await self.in_thread(partial(handler, call))
+                response = await self._in_thread(handler, call, runs_statements=runs_statements)
         except (HttpRefused, RequestError) as error:
             response = answer_error(error)
         except ClientDisconnect:
@@ -228,11 +231,15 @@ class Gateway:
             response.headers.update(RESPONSE_HEADERS)
         return response
 
-    async def in_thread(self, function: Callable[[], T]) -> T:
-        """Run a function that blocks; raises `Busy` if the queue for threads is full."""
-        if self._threads.statistics().tasks_waiting >= self.settings.queue_max_count:
-            raise Busy(f"{self.settings.queue_max_count} other requests are waiting: try again soon")
-        return await anyio.to_thread.run_sync(function, limiter=self._threads)
+    async def _in_thread(self, handler: Handler, call: Call, *, runs_statements: bool) -> Response:
+        is_compressed = "content-encoding" in call.request.headers
+        kind = kind_of_work(call.received, is_compressed=is_compressed, runs_statements=runs_statements)
+        watcher = asyncio.create_task(_report_departure(call)) if kind is WorkKind.STATEMENT else None
+        try:
+            return await self.threads[kind].begin(partial(handler, call), call.request.is_disconnected)
+        finally:
+            if watcher is not None:
+                watcher.cancel()
 
     async def _body(self, request: Request, hold: Callable[[int], None]) -> bytes:
         limit, timeout_s = self.settings.body_max_bytes, self.settings.body_timeout_s
@@ -278,7 +285,7 @@ class StreamedResponse(Response):
             while part is not None:
                 with anyio.fail_after(self._gateway.settings.body_timeout_s):
                     await send({"type": "http.response.body", "body": part, "more_body": True})
-                part = await self._gateway.in_thread(lambda: next(self._rest, None))
+                part = await self._gateway.threads[WorkKind.STATEMENT].go_on(lambda: next(self._rest, None))
             await send({"type": "http.response.body", "body": b"", "more_body": False})
         except (RequestError, TimeoutError, OSError) as error:
             # The status has been sent already. The client notices the error because the last chunk is missing.
@@ -289,10 +296,19 @@ class StreamedResponse(Response):
                 await anyio.to_thread.run_sync(self._rest.close)
 
 
-async def _cancel_on_disconnect(receive: Receive, scope: anyio.CancelScope) -> None:
+async def _wait_for_disconnect(receive: Receive) -> None:
     while (await receive())["type"] != "http.disconnect":
         pass
+
+
+async def _cancel_on_disconnect(receive: Receive, scope: anyio.CancelScope) -> None:
+    await _wait_for_disconnect(receive)
     scope.cancel()
+
+
+async def _report_departure(call: Call) -> None:
+    await _wait_for_disconnect(call.request.receive)
+    await anyio.to_thread.run_sync(call.departure.leave)
 
 
 def decompressed(body: bytes, encoding: str, limit: int, hold: Callable[[int], None] = lambda size: None) -> bytes:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.client.session import FETCH_ROWS, first_words
+from iotdb_cluster.client.session import FETCH_ROWS, MAY_WRITE, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.gateway_proof import forwarded_for
@@ -37,15 +37,50 @@ def _login_key(account: Account) -> int:
     return hash((account.user, account.password))
 
 
+class Departure:
+    """Stops the reads of one request when its client leaves. A statement that may write finishes. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        """Held during a cancellation, so that none arrives late and hits the next statement of the session."""
+        self._reader: PooledSession | None = None
+        self._has_left = False
+
+    def begin_statement(self, reader: "PooledSession | None") -> None:
+        """`reader` is the session if the statement only reads. Raises `Busy` if the client has left."""
+        with self._guard:
+            if self._has_left:
+                raise Busy("the client has left, so the statement was not sent")
+            self._reader = reader
+
+    def forget_session(self) -> None:
+        with self._guard:
+            self._reader = None
+
+    def leave(self) -> None:
+        with self._guard:
+            self._has_left = True
+            if self._reader is not None:
+                self._reader.is_reusable = False
+                self._reader.cancel()
+
+
 class PooledSession(InternalSession):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
     """The address that the node knows for this session; None if it may be that of any earlier request."""
     is_reusable = True
+    departure: Departure
+    """That of the request which uses the session."""
+
+    def query(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result:
+        self.departure.begin_statement(self if MAY_WRITE.search(sql) is None else None)
+        return super().query(sql, fetch_size=fetch_size)
 
     def execute(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result | None:
         # SET may change the time zone or the consistency of the session. Other requests must not get it then.
         self.is_reusable &= first_words(sql)[0] != "SET"
+        self.departure.begin_statement(None)
         return super().execute(sql, fetch_size=fetch_size)
 
     def has_expired(self, now_s: float) -> bool:
@@ -81,7 +116,13 @@ class Sessions:
 
     @contextmanager
     def of(
-        self, account: Account, timeout_ms: int, client: str = "", *, is_audited: bool = True
+        self,
+        account: Account,
+        timeout_ms: int,
+        client: str = "",
+        *,
+        is_audited: bool = True,
+        departure: Departure | None = None,
     ) -> Iterator[PooledSession]:
         """A logged-in session that no other request uses until the block ends.
 
@@ -89,6 +130,7 @@ class Sessions:
         collectors share their sessions instead. Raises `Busy` if too many sessions are in use.
         """
         taken = self._take(account, timeout_ms)
+        taken.departure = departure or Departure()
         is_open = is_usable = False
         try:
             if self._now_s() - taken.logged_in_at_s >= LOGIN_MAX_S or (is_audited and taken.client != client):
@@ -109,6 +151,7 @@ class Sessions:
             is_usable = is_open and not is_refused
             raise
         finally:
+            taken.departure.forget_session()
             taken.used_at_s, is_usable = self._now_s(), is_usable and taken.is_reusable
             with self._guard:
                 self._in_use -= 1

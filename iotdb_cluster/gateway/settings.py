@@ -31,9 +31,9 @@ class GatewaySettings:
     """The uploads of one user, and one of them unpacked. Those of all users may take twice as much."""
     connections_max_count: int = 8_000
     threads: int = 32
-    """Requests that run at one time. The others wait in the queue."""
+    """Requests of each kind of work that run at one time. The others wait in its queue."""
     queue_max_count: int = 512
-    """Requests in the queue. Further ones are answered 503."""
+    """Requests in each queue. Further ones are answered 503."""
     sessions_max_count: int = 256
 
     head_timeout_s: float = 20.0
