@@ -2,26 +2,40 @@
 
 import json
 import logging
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO
 
+from iotdb_cluster.node.logging import RotatingLog
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import with_priority
 
 LINE_MAX_BYTES = 64 * 1024
 
 
-def copy_log(pipe: IO[bytes], file: Path, journal: IO[str], process: str) -> None:
-    """Run until the pipe ends. A full disk loses lines, but must not stop the process that writes them."""
-    with pipe:
-        while line := pipe.readline(LINE_MAX_BYTES):
-            with suppress(OSError), file.open("ab") as output:
-                output.write(line)
-            level, text = _entry(line.decode(errors="replace").rstrip("\n"), process)
-            if level >= logging.WARNING:
-                with suppress(OSError):
-                    journal.write(with_priority(text, level) + "\n")
-                    journal.flush()
+class _ChildLog(RotatingLog):
+    def handleError(self, record: logging.LogRecord) -> None:
+        """A full disk loses lines. A traceback for each of them would only flood the node's own log."""
+
+
+def copy_log(pipe: IO[bytes], path: Path, settings: Settings, journal: IO[str] | None, process: str) -> None:
+    """Run until the pipe ends. A full disk must not stop the process that writes the lines."""
+    with suppress(OSError):
+        path.parent.mkdir(parents=True, exist_ok=True)
+    with pipe, suppress(OSError), closing(_ChildLog(path, settings, delay=True)) as file:
+        while data := pipe.readline(LINE_MAX_BYTES):
+            line = data.decode(errors="replace").rstrip("\n")
+            file.emit(logging.makeLogRecord({"msg": line}))
+            if journal is not None:
+                _copy_warning(line, journal, process)
+
+
+def _copy_warning(line: str, journal: IO[str], process: str) -> None:
+    level, text = _entry(line, process)
+    if level >= logging.WARNING:
+        with suppress(OSError):
+            journal.write(with_priority(text, level) + "\n")
+            journal.flush()
 
 
 def _entry(line: str, process: str) -> tuple[int, str]:

@@ -2,7 +2,6 @@
 
 import sys
 from collections.abc import Callable
-from pathlib import Path
 from urllib.parse import urlsplit
 
 import structlog
@@ -22,8 +21,7 @@ LOG_FILE = "log/gateway.log"
 class GatewaySupervisor(Supervisor):
     def __init__(self, settings: Settings, on_address: Callable[[str], None]) -> None:
         """`on_address` is called with the address once the first gateway listens."""
-        super().__init__("gateway", Path(settings.data_dir, LOG_FILE))
-        self._settings = settings
+        super().__init__("gateway", settings, LOG_FILE)
         self._on_address: Callable[[str], None] | None = on_address
         self.has_pg_port = False
         """True if the node has bound `pg_port`. The gateway must not send passwords to another program there."""

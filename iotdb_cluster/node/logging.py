@@ -59,12 +59,24 @@ def _renderers(as_text: bool, stream: TextIO) -> list[Processor]:
     return [structlog.processors.format_exc_info, structlog.processors.JSONRenderer(default=str)]
 
 
-def _file_handler(settings: Settings) -> RotatingFileHandler:
+class RotatingLog(RotatingFileHandler):
+    """A log file within the limits of the settings."""
+
+    def __init__(self, path: Path, settings: Settings, *, delay: bool = False) -> None:
+        max_bytes = settings.log_file_max_mb * MIB
+        super().__init__(path, "a", max_bytes, settings.log_file_keep_count, "utf-8", delay)
+
+    def doRollover(self) -> None:
+        # Without older files to keep, the base class would append to the same file for ever.
+        if not self.backupCount:
+            Path(self.baseFilename).unlink(missing_ok=True)
+        super().doRollover()
+
+
+def _file_handler(settings: Settings) -> RotatingLog:
     path = Path(settings.data_dir, settings.log_file)
     try:
         make_directories(path.parent)
-        return RotatingFileHandler(
-            path, maxBytes=settings.log_file_max_mb * MIB, backupCount=settings.log_file_keep_count, encoding="utf-8"
-        )
+        return RotatingLog(path, settings)
     except OSError as error:
         raise StartRefused(f"log_file = {settings.log_file!r}: cannot be written: {error}") from error

@@ -29,8 +29,7 @@ LOG_FILE = "log/standard_sql.log"
 
 class SqlPortSupervisor(Supervisor):
     def __init__(self, settings: Settings, listener: socket.socket) -> None:
-        super().__init__("standard_sql", Path(settings.data_dir, LOG_FILE))
-        self._settings = settings
+        super().__init__("standard_sql", settings, LOG_FILE)
         self._listener = listener
 
     @classmethod

@@ -11,14 +11,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from iotdb_cluster.node.child_log import copy_log
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import is_journal
 from iotdb_cluster.types.child_environment import child_environment
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.report import ProcessReport
-from iotdb_cluster.types.sizes import MIB
 
-LOG_MAX_BYTES = 16 * MIB
-"""A process overwrites a larger log when it starts."""
+LAST_LINES_S = 0.2
+"""How long to wait for the end of a log after its process has exited. A child of that process may keep it open."""
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 30.0
 
@@ -76,9 +76,11 @@ class Supervisor(ABC):
     It prints one line when it serves. It exits when its standard input closes, so it never outlives the node.
     """
 
-    def __init__(self, name: str, log_path: Path) -> None:
+    def __init__(self, name: str, settings: Settings, log_file: str) -> None:
         self._name = name
-        self._log_path = log_path
+        self._settings = settings
+        self._log_path = Path(settings.data_dir, log_file)
+        self._log_copier: threading.Thread | None = None
         self._end = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
         self._guard = threading.Lock()
@@ -106,6 +108,7 @@ class Supervisor(ABC):
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
+        self._wait_for_last_lines()
 
     @abstractmethod
     def _next_launch(self) -> Launch | None:
@@ -131,8 +134,7 @@ class Supervisor(ABC):
     def _run(self, launch: Launch, key: str) -> bool:
         """Run the process until it exits. True if it has served."""
         inherited = child_environment(os.environ, also=launch.inherited_names)
-        self._log_path.parent.mkdir(parents=True, exist_ok=True)
-        with self._log_path.open("ab" if log_kept(self._log_path) else "wb") as output, self._guard:
+        with self._guard:
             if self._end.is_set():
                 return False
             # A separate session keeps Ctrl-C away from the process: the node stops it in order.
@@ -141,13 +143,14 @@ class Supervisor(ABC):
                 env={**inherited, **launch.variables, GATEWAY_KEY_VARIABLE: key},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE if is_journal(sys.stderr) else output,
+                stderr=subprocess.PIPE,
                 pass_fds=launch.descriptors,
                 start_new_session=True,
             )
-        if process.stderr is not None:
-            arguments = (process.stderr, self._log_path, sys.stderr, self._name)
-            threading.Thread(target=copy_log, args=arguments, name=f"{self._name}_log", daemon=True).start()
+            journal = sys.stderr if is_journal(sys.stderr) else None
+            arguments = (process.stderr, self._log_path, self._settings, journal, self._name)
+            self._log_copier = threading.Thread(target=copy_log, args=arguments, name=f"{self._name}_log", daemon=True)
+            self._log_copier.start()
         assert process.stdin is not None and process.stdout is not None
         with process.stdin, process.stdout:
             line = process.stdout.readline().decode().strip()
@@ -155,13 +158,12 @@ class Supervisor(ABC):
                 self._history.note_serving()
                 self._on_serving(line)
             status = process.wait()
+        self._wait_for_last_lines()
         if not self._end.is_set():
             self._history.note_exit(status, time.monotonic(), has_served=bool(line))
             self._on_exit(status, has_served=bool(line))
         return bool(line)
 
-
-def log_kept(path: Path) -> int:
-    """How many bytes of its log the next process keeps."""
-    size = path.stat().st_size if path.exists() else 0
-    return size if size <= LOG_MAX_BYTES else 0
+    def _wait_for_last_lines(self) -> None:
+        if self._log_copier is not None:
+            self._log_copier.join(LAST_LINES_S)

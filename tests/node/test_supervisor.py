@@ -1,6 +1,8 @@
-"""A process beside the node that keeps failing shows in the node's report."""
+"""A process beside the node that keeps failing shows in the node's report, and its log has a limit."""
 
 import sys
+
+import pytest
 
 from iotdb_cluster.node import supervisor
 from iotdb_cluster.node.gateway import GatewaySupervisor
@@ -44,3 +46,18 @@ def test_failed_starts_are_reported_until_the_process_serves(tmp_path, monkeypat
         wait_for(lambda: gateway.failure is None, "the failure is over")
     finally:
         gateway.stop(60)
+
+
+@pytest.mark.parametrize("kept", [0, 2])
+def test_the_log_rotates_while_the_process_runs(tmp_path, monkeypatch, kept):
+    program = "import sys; print(*['%s' * 5_000] * 450, 'end', sep='\\n', file=sys.stderr); print('serves'); input()"
+    addresses = []
+    settings = Settings(data_dir=str(tmp_path), log_file_max_mb=1, log_file_keep_count=kept)
+    gateway = GatewaySupervisor(settings, addresses.append)
+    monkeypatch.setattr(gateway, "_next_launch", lambda: Launch([sys.executable, "-S", "-u", "-c", program]))
+    gateway.start("the key of this run")
+    try:
+        wait_for(lambda: addresses and (tmp_path / "log/gateway.log").read_text().endswith("end\n"), "all is logged")
+    finally:
+        gateway.stop(60)
+    assert [True] * (1 + kept) == [file.stat().st_size <= 2**20 for file in (tmp_path / "log").iterdir()]

@@ -30,7 +30,6 @@ from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.identity import IdentityStore
 from iotdb_cluster.node import gateway
 from iotdb_cluster.node.config import load
-from iotdb_cluster.node.supervisor import log_kept
 from iotdb_cluster.rpc.listener import is_outgoing
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.system.new_files import make_directories, write_file
@@ -124,7 +123,9 @@ class LocalNode:
 
     def _gateway_output(self) -> str:
         path = self.directory / gateway.LOG_FILE
-        return path.read_bytes()[self.gateway_log_start :].decode(errors="replace") if path.exists() else ""
+        lines = path.read_bytes() if path.exists() else b""
+        was_rotated = len(lines) < self.gateway_log_start
+        return lines[0 if was_rotated else self.gateway_log_start :].decode(errors="replace")
 
     def report(self) -> Report:
         return ask_current_report((self.ip, self.meta_port))
@@ -300,7 +301,8 @@ class LocalCluster:
 
     def start_node(self, node: LocalNode, *, mode: str = "-s") -> None:
         """Start the process of a node. Its output goes to `output.txt` in its directory."""
-        node.gateway_log_start = log_kept(node.directory / gateway.LOG_FILE)
+        gateway_log = node.directory / gateway.LOG_FILE
+        node.gateway_log_start = gateway_log.stat().st_size if gateway_log.exists() else 0
         node.process = spawn_node(node.directory / "conf", node.directory / "output.txt", mode, detached=self.detached)
 
     def wait_until_ready(
