@@ -64,6 +64,10 @@ connection_time_out_ms: 20000
 # Maximum size of a message.
 frame_max_mb: 64
 
+# Maximum size of the large requests of clients that are in progress, besides one of any size. Further ones
+# wait. The default is lower with less than 8 GB of memory.
+request_memory_limit_mb: 128
+
 # Maximum number of elements in all lists, maps and structs of one message.
 element_max_count: 1000000
 
@@ -101,6 +105,9 @@ query_timeout_ms: 60000
 
 # A query that needs more memory fails. The default is lower with less than 4 GB of memory.
 query_memory_limit_mb: 256
+
+# Maximum number of heavy statements that run at the same time. Further ones wait.
+query_running_max_count: 4
 
 # Maximum number of open queries on this node.
 query_open_max_count: 1000

@@ -148,6 +148,11 @@ class CheckedCertificates(Certificates):
         self.contexts()
         return self._expires_at_s
 
+    def renew_at_s(self) -> float:
+        """From when on `status` asks for the renewal of a certificate of that chain."""
+        self.contexts()
+        return self._renew_at_s
+
     def _load(self) -> Contexts:
         contexts, up, down = super()._load(), ssl.MemoryBIO(), ssl.MemoryBIO()
         authorities: set[object] = {each["subject"] for each in contexts.caller.get_ca_certs()}
@@ -165,7 +170,9 @@ class CheckedCertificates(Certificates):
         except ssl.SSLError as error:
             raise TlsFailed(f"tls_cert = {self.files[1]}: {cause_of(error)}") from error
         issuers = [*contexts.caller.get_ca_certs(), *_authorities_in(self.files[1])]
-        first = min(_chain_of(caller.getpeercert() or {}, issuers), key=_end_of)
+        chain = list(_chain_of(caller.getpeercert() or {}, issuers))
+        first = min(chain, key=_end_of)
+        self._renew_at_s = min(map(renewal_of, chain))
         self._authorities, self._expires_at_s = authorities, _end_of(first)
         _log_event(logging.INFO, "certificate_loaded", file=str(self.files[1]), expires=first["notAfter"])
         return contexts
@@ -197,6 +204,15 @@ def _chain_of(certificate: dict[str, Any], authorities: list[dict[str, Any]]) ->
             break
         chain.append(issuer)
     return chain
+
+
+def renewal_of(certificate: dict[str, Any]) -> float:
+    """When a certificate should be renewed: a fifth of its life before its end, from 30 days to half a year.
+
+    Nobody may look at a node for months. But a certificate of 90 days must not cause a standing warning.
+    """
+    life_s = _end_of(certificate) - ssl.cert_time_to_seconds(certificate["notBefore"])
+    return _end_of(certificate) - min(max(life_s / 5, 30 * 86_400), 183 * 86_400)
 
 
 def _end_of(certificate: dict[str, Any]) -> float:

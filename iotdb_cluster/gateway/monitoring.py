@@ -177,6 +177,7 @@ MEANINGS = {
     "backup_age_seconds": "Time since the last backup of the running cluster. Missing before the first one.",
     "continuous_query_lag_seconds": "Time since the end of the first due window that was not computed yet.",
     "certificate_expiry_days": "Days until the node's certificate or one of its issuers expires. Missing without TLS.",
+    "certificate_renewal_days": "Days until the warning certificate_expiring begins. Missing without TLS.",
     "log_bytes": "Size of the Raft log on disk.",
     "points_applied_total": "Points that the node's replicas applied from the log. A start applies some again.",
     "process_start_time_seconds": "When the node started, in seconds since 1970.",

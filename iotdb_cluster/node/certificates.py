@@ -7,7 +7,7 @@ from contextlib import suppress
 from iotdb_cluster.errors import Fault, StartRefused, TlsFailed
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import EXPIRED, NOT_YET_VALID, CheckedCertificates
-from iotdb_cluster.types.report import CERTIFICATE_DAYS, Sample
+from iotdb_cluster.types.report import CERTIFICATE_DAYS, RENEWAL_DAYS, Sample
 
 
 def node_certificates(settings: Settings) -> CheckedCertificates:
@@ -25,16 +25,29 @@ def node_certificates(settings: Settings) -> CheckedCertificates:
 
 
 def expiry_meter(own: CheckedCertificates | None, settings: Settings) -> Callable[[], list[Sample]]:
-    """Measures the days until the first certificate in the node's chains expires; negative after that."""
+    """Measures the days until the first certificate in the node's chains expires, and until its renewal is due."""
     # It is its own authority here: we do not know that of the HTTP clients.
     files = (settings.http_tls_cert, settings.http_tls_cert, settings.http_tls_key)
     http = CheckedCertificates(*files, host=None) if settings.http_tls_cert else None
 
     def measure() -> list[Sample]:
         ends_s = []
+        renewals_s = []
         with suppress(TlsFailed):  # the gateway logs what is wrong with its files
             for each in filter(None, (own, http)):
                 ends_s.append(each.expires_at_s())
-        return [Sample(CERTIFICATE_DAYS, {}, round((min(ends_s) - time.time()) / 86_400, 2))] if ends_s else []
+                renewals_s.append(each.renew_at_s())
+        if not renewals_s:
+            return []
+        return [
+            Sample(CERTIFICATE_DAYS, {}, _days_until(min(ends_s))),
+            Sample(RENEWAL_DAYS, {}, _days_until(min(renewals_s))),
+        ]
 
     return measure
+
+
+def _days_until(time_s: float) -> float:
+    """Negative after that time. Near it, rounding could make a valid certificate look expired."""
+    days = (time_s - time.time()) / 86_400
+    return days if abs(days) < 1 else round(days, 2)

@@ -17,6 +17,7 @@ from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 
 NO_ANSWER_YET = "no answer yet"
 CERTIFICATE_DAYS = "certificate_expiry_days"
+RENEWAL_DAYS = "certificate_renewal_days"
 """The name of a `Sample`."""
 
 
@@ -357,6 +358,11 @@ class Report:
     def certificate_days(self) -> float | None:
         """The days until the certificate of the node expires; None without TLS."""
         return next((each.value for each in self.samples if each.name == CERTIFICATE_DAYS), None)
+
+    @property
+    def is_renewal_due(self) -> bool:
+        """True if the node says that a certificate should be renewed. Nodes before 0.6 never do."""
+        return any(each.name == RENEWAL_DAYS and each.value <= 0 for each in self.samples)
 
     def database_of(self, device: str) -> str | None:
         path = device

@@ -87,6 +87,13 @@ def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
         (healthy(3, failing_processes=(KILLED_SQL,)), "process_failing", ["signal 9", "log/standard_sql.log"]),
         (healthy(3, overload_refusals=7), "node_overloaded", ["7 requests", "SHOW QUERIES"]),
         (healthy(3, samples=certificate(29)), "certificate_expiring", ["in 29 days", "iotdb-cluster cert"]),
+        (healthy(3, samples=certificate(5 / 86_400)), "certificate_expiring", ["in 5 s"]),
+        (
+            healthy(3, samples=(*certificate(170), Sample("certificate_renewal_days", {}, -13))),
+            "certificate_expiring",
+            ["in 170 days"],
+        ),
+        (healthy(3, samples=certificate(0.0)), "certificate_expired", ["expired 0 s ago"]),
         (healthy(3, samples=certificate(-3)), "certificate_expired", ["3 days ago", "iotdb-cluster cert"]),
     ],
     ids=lambda value: value if isinstance(value, str) else "",

@@ -131,9 +131,9 @@ def test_the_days_left_are_those_of_the_certificate_that_expires_first(tmp_path,
     _, cert, key = issued(tmp_path, "http", "db1", days=http_days).values()
     settings = Settings(**as_settings(issued(tmp_path, "a", IP), mode), http_tls_cert=cert, http_tls_key=key)
     own = node_certificates(settings) if settings.has_tls else None
-    assert [days] == [round(sample.value) for sample in expiry_meter(own, settings)()]
+    assert [days] == [round(sample.value) for sample in expiry_meter(own, settings)()[:1]]
     Path(cert).write_text("nonsense")
-    assert [100] * settings.has_tls == [round(sample.value) for sample in expiry_meter(own, settings)()]
+    assert [100] * settings.has_tls == [round(sample.value) for sample in expiry_meter(own, settings)()[:1]]
 
 
 @pytest.mark.parametrize(("root_days", "plant_days", "days"), [(400, 2, 2), (3, 400, 3), (400, 400, 90)])
@@ -148,7 +148,7 @@ def test_the_days_left_are_those_of_the_first_certificate_in_the_chain_that_expi
     cert = write_certificates(tmp_path / "chain", leaf, plant)
     key = write_key(tmp_path / "node.key", leaf)
     assert days == days_left(node_certificates(Settings(tls_ca=ca, tls_cert=cert, tls_key=key, client_tls="require")))
-    (of_http,) = expiry_meter(None, Settings(http_tls_cert=cert, http_tls_key=key))()
+    of_http, _ = expiry_meter(None, Settings(http_tls_cert=cert, http_tls_key=key))()
     assert min(plant_days, 90) == round(of_http.value)
 
 

@@ -63,7 +63,11 @@ MEANINGS = {
 }
 """Of every error code; None for those that a node never sends."""
 
-RARE_METRICS = {"iotdb_problem": ("kind", "severity", "subject"), "iotdb_certificate_expiry_days": ()}
+RARE_METRICS = {
+    "iotdb_problem": ("kind", "severity", "subject"),
+    "iotdb_certificate_expiry_days": (),
+    "iotdb_certificate_renewal_days": (),
+}
 """The metrics that a healthy node without TLS does not report, with their labels."""
 
 

@@ -272,7 +272,12 @@ def declared() -> Iterator[str]:
     """What one healthy node without TLS never shows."""
     for path, kind in ((".moves[]", MoveStatus), (".moves[].copies[]", CopyStatus), (".problems[]", Problem)):
         yield from (f"json status --json: {path}.{field.name}" for field in fields(kind))
-    for name in MEANINGS.keys() & {"peer_round_trip_seconds", "certificate_expiry_days", "problem"}:
+    for name in MEANINGS.keys() & {
+        "peer_round_trip_seconds",
+        "certificate_expiry_days",
+        "certificate_renewal_days",
+        "problem",
+    }:
         yield f"metric iotdb_{name}"
     yield from (f"problem {check.kind}" for check in CHECKS)
 

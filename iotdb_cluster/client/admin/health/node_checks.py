@@ -253,11 +253,12 @@ _RENEW = "Renew it with 'iotdb-cluster cert'; the node needs no restart."
 def certificate_expired(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if (days := report.certificate_days) is not None and days <= 0:
-            age = duration_text(-days * 86_400)
+            age = duration_text(abs(days) * 86_400)
             yield about_node(report.node, f"has a certificate that expired {age} ago, so connections fail. {_RENEW}")
 
 
 def certificate_expiring(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
-        if (days := report.certificate_days) is not None and 0 < days < RENEW_DAYS:
-            yield about_node(report.node, f"has a certificate that expires in {days:.0f} days. {_RENEW}")
+        if (days := report.certificate_days) is not None and days > 0 and (days < RENEW_DAYS or report.is_renewal_due):
+            left = f"{days:.0f} days" if days >= 2 else duration_text(days * 86_400)
+            yield about_node(report.node, f"has a certificate that expires in {left}. {_RENEW}")
