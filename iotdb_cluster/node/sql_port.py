@@ -53,7 +53,11 @@ class SqlPortSupervisor(Supervisor):
 
     def _next_launch(self) -> Launch | None:
         # The next connection may never come. Until then, the files of an earlier process must not take disk space.
-        shutil.rmtree(Path(self._settings.data_dir, SPILL_DIRECTORY), ignore_errors=True)
+        spill_directory = Path(self._settings.data_dir, SPILL_DIRECTORY)
+        shutil.rmtree(spill_directory, ignore_errors=True)
+        # By the next connection, the disk may be too full for a directory. The process reports it if this fails.
+        with suppress(OSError):
+            spill_directory.mkdir(mode=0o700)
         with self._guard:
             if self._end.is_set():
                 return None

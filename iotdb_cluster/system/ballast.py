@@ -12,12 +12,10 @@ from pathlib import Path
 from threading import Lock
 from typing import TypeVar
 
-from iotdb_cluster.types.sizes import MIB
-
 BALLAST_FILE = "ballast"
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
-SLACK_BYTES = MIB
+SLACK_BYTES = 1 << 20
 """The ballast leaves so much free, for the records of the file system, and for small files such as the process id."""
 
 _STAT_BLOCK_BYTES = 512

@@ -14,6 +14,7 @@ from duckdb.sqltypes import DuckDBPyType
 from iotdb_cluster.standard_sql.engine.meanings.translation import MACROS
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.system.ballast import NO_SPACE
 from iotdb_cluster.types.posix_zones import duckdb_zone
 
 _MEANINGS = """
@@ -106,6 +107,16 @@ class Limits:
     spill_mb: int = 1024
 
 
+def _own_directory(parent: Path) -> tempfile.TemporaryDirectory[str] | None:
+    """None on a full disk. The connection then answers the queries that fit into its memory."""
+    try:
+        return tempfile.TemporaryDirectory(prefix="spill-", dir=parent)
+    except OSError as error:
+        if error.errno not in NO_SPACE:
+            raise
+        return None
+
+
 class Duck:
     """A DuckDB that reads no file, loads no extension and opens no connection.
 
@@ -113,9 +124,7 @@ class Duck:
     """
 
     def __init__(self, limits: Limits) -> None:
-        self._spill = None
-        if limits.spill_directory is not None:
-            self._spill = tempfile.TemporaryDirectory(prefix="spill-", dir=limits.spill_directory)
+        self._spill = None if limits.spill_directory is None else _own_directory(limits.spill_directory)
         self._connection = duckdb.connect(
             config={
                 "autoinstall_known_extensions": False,

@@ -1,7 +1,6 @@
 """Bounds the queries of all connections: how many run at once, for how long, with how much memory and disk."""
 
 import os
-import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -14,6 +13,7 @@ import structlog
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
+from iotdb_cluster.system.ballast import Ballast
 from iotdb_cluster.system.places import Place, Places
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.sizes import MIB
@@ -37,7 +37,7 @@ def resident_bytes() -> int:
 
 
 def _free_disk_bytes(settings: Settings) -> int:
-    return shutil.disk_usage(settings.data_dir).free
+    return Ballast(Path(settings.data_dir)).free_bytes()
 
 
 class Watchdog:
