@@ -20,6 +20,8 @@ SILENT_MS = 3_000
 ASKING_MS = 4_000
 """The answer to this question takes at most so long."""
 
+_SPEAKS_HTTP = "speaks HTTP, as the console's port does. Use a Thrift port of the node, such as its client port"
+
 
 class Channel:
     """A connected socket, used by one thread at a time. Any error closes it.
@@ -136,7 +138,7 @@ class Channel:
                 buffer += self._take(4 - len(buffer), patience.ends_at_s)
             length = int.from_bytes(buffer[:4], "big", signed=True)
             if not 0 < length <= self._frame_max_bytes:
-                raise self._broken(f"announced a frame of {length} bytes")
+                raise self._broken(_SPEAKS_HTTP if buffer[:4] == b"HTTP" else f"announced a frame of {length} bytes")
             missing = 4 + length - len(buffer)
             if missing < 0:
                 raise self._broken("sent more than one answer to one call")

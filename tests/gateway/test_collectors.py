@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.gateway.names import path_of, sql_path
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.types.paths import stored_path
@@ -339,3 +340,8 @@ def test_a_flux_query_is_told_what_to_use(http: Http) -> None:
     response = http.post("/api/v2/query?org=works", {"query": 'from(bucket: "works")'})
     assert (400, "invalid") == (response.status, response.json["code"])
     assert "no Flux: query it in SQL" in response.json["message"]
+
+
+def test_a_thrift_client_at_this_port_hears_that_it_is_http(http: Http) -> None:
+    with pytest.raises(RequestError, match="speaks HTTP"), Session([http.address], timeout_ms=500):
+        pass
