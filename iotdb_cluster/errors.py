@@ -58,6 +58,8 @@ class ErrorKind(IntEnum):
     SLOT_MOVED = 102
     QUERY_TIMED_OUT = 103
     BLOCK_MUST_BE_SPLIT = 104
+    BELOW_SERIES = 105
+    NEEDS_QUOTES = 106
 
 
 class ClusterError(Exception):
@@ -105,6 +107,12 @@ class SeriesExists(PathExists):
     """The series to be created exists already."""
 
 
+class BelowSeries(PathExists):
+    """A new device would lie below a series. The message ends with the path of that series."""
+
+    kind = ErrorKind.BELOW_SERIES
+
+
 class AliasExists(PathExists):
     """Another series of the device has this name or alias."""
 
@@ -143,6 +151,12 @@ class BlockMustBeSplit(StorageGroupUnknown):
 
 class ValueRefused(RequestError):
     """A value that cannot be converted to the type of its series."""
+
+
+class NeedsQuotes(ValueRefused):
+    """A string without quotes for an existing TEXT series, in IoTDB 0.10's interface."""
+
+    kind = ErrorKind.NEEDS_QUOTES
 
 
 class WrongType(ValueRefused):

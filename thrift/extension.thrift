@@ -100,6 +100,8 @@ struct RefusedRows {
   2: required rpc.TSStatus status
   /** their positions in the block, little-endian i32 */
   3: required binary rows
+  /** if the error has a kind; between nodes since format 7 */
+  4: optional i32 error_kind
 }
 
 struct ProposeAnswer {
@@ -616,8 +618,9 @@ service ClientExtension extends rpc.TSIService {
 
   /**
    * Adds a request of the session's user to SHOW REFUSED WRITES. A gateway names its client in `forwarded`, as at a login.
+   * The metrics count the request with the status `code`, or with 400 if that is absent.
    */
-  void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded)
+  void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded, 4: i32 code)
 
   /** From format 6 on: enters a job of the session's user in SHOW JOBS, or renews it. Needs no privilege. */
   rpc.TSStatus reportJob(1: i64 sessionId, 2: JobStatus status)

@@ -9,7 +9,7 @@ from iotdb_cluster.client.device_calls import DeviceBlock
 from iotdb_cluster.client.failover import Failover
 from iotdb_cluster.client.logins import Login
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
 from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
@@ -42,7 +42,7 @@ class InternalSession(Session):
         """Replace the options of all later logins.
 
         - `forwarded` names the client for which this session acts, as `forwarded_for` returns it.
-        - With `reports_refusals`, the node lists no refused write by itself, and the caller uses `report_refusal`.
+        - With `reports_refusals`, the node neither lists nor counts refused writes. The caller uses `report_refusal`.
         - With `has_strong_reads`, the node's default level of consistency does not apply.
         """
         configuration = dict(forwarded)
@@ -82,11 +82,15 @@ class InternalSession(Session):
         """
         return self._devices.query(scan)
 
-    def report_refusal(self, causes: Sequence[str]) -> None:
+    def report_refusal(self, causes: Sequence[str], code: StatusCode = RequestError.code) -> None:
         """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""
         shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]
         try:
-            self._call("reportRefusal", lambda at: (at, shown, dict(self._forwarded)), check_answer=lambda answer: None)
+            self._call(
+                "reportRefusal",
+                lambda at: (at, shown, dict(self._forwarded), int(code)),
+                check_answer=lambda answer: None,
+            )
         except RequestError as error:
             # Nodes before 0.4.0 lack this method.
             log.debug("refusal_not_reported", reason=error.message)

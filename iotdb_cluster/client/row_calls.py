@@ -7,7 +7,7 @@ import numpy as np
 
 from iotdb_cluster.client.leader_calls import NumberedBlock, by_leader, run_in_parallel
 from iotdb_cluster.client.logins import Login, Logins
-from iotdb_cluster.client.statuses import check, error_of_status, had_no_effect
+from iotdb_cluster.client.statuses import check, error_of_rows, error_of_status, had_no_effect
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused
 from iotdb_cluster.payloads.blocks import decode_positions
@@ -103,7 +103,7 @@ class _BlockCall:
             check(answer.status)
         refused: Refused = {}
         for each in answer.refused:
-            error = error_of_status(each.status) or MalformedInput("rows were refused without a reason")
+            error = error_of_rows(each)
             refused |= dict.fromkeys(self._rows[decode_positions(each.rows)].tolist(), error)
         errors = list(refused.values())
         again = [error for error in errors if _may_repeat(error, repeatable=self._repeatable)]

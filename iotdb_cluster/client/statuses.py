@@ -7,6 +7,7 @@ from iotdb_cluster.errors import (
     ChangeRunning,
     DiskNearlyFull,
     ErrorKind,
+    MalformedInput,
     NoLeader,
     NotReady,
     OutcomeUnknown,
@@ -58,6 +59,14 @@ def error_of(number: int, message: str) -> RequestError | None:
 
 def error_of_status(status: Any) -> RequestError | None:
     return error_of(status.statusType.code, status.statusType.message)
+
+
+def error_of_rows(refused: Any) -> RequestError:
+    """The error of a `RefusedRows`. Earlier releases send no kind, so then the wording decides."""
+    error = error_of_status(refused.status) or MalformedInput("rows were refused without a reason")
+    sent_kind = next((kind for kind in ErrorKind if kind == refused.error_kind), None)
+    error.kind = sent_kind or kind_by_wording(error.code, error.message)
+    return error
 
 
 def check(status: Any) -> None:

@@ -14,8 +14,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.errors import MalformedInput, ValueRefused, WrongType
+from iotdb_cluster.errors import MalformedInput, NeedsQuotes, ValueRefused, WrongType
 from iotdb_cluster.types.block import Packed
+from iotdb_cluster.types.old_wording import NEEDS_QUOTES
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, WIDTH_BYTES, DataType
 
 Times = NDArray[np.int64]
@@ -68,8 +69,9 @@ def converted(text: str, data_type: DataType, measurement: str) -> Value:
 def refused(text: str, data_type: DataType, measurement: str) -> ValueRefused:
     """The error for a text that cannot be converted. For TEXT, it says to use quotes."""
     shown = text if len(text) <= _SHOWN_CHARACTERS else text[:_SHOWN_CHARACTERS] + "..."
-    advice = ": put it in quotes, as in 'text'" if data_type is DataType.TEXT else ""
-    return ValueRefused(f"{measurement}: {shown!r} is not a valid {data_type.name} value{advice}")
+    if data_type is DataType.TEXT:
+        return NeedsQuotes(f"{measurement}: {shown!r} {NEEDS_QUOTES}: put it in quotes, as in 'text'")
+    return ValueRefused(f"{measurement}: {shown!r} is not a valid {data_type.name} value")
 
 
 def is_large_integer(text: str) -> bool:

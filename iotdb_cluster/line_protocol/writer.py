@@ -36,6 +36,8 @@ class Outcome:
     points: int = 0
     refused: dict[int, str] = field(default_factory=dict)
     """Why a line, or a field of it, can never be written, by line number."""
+    code: StatusCode = RequestError.code
+    """For the metrics: the status of one of these refusals."""
     refused_values: list[RefusedValue] | None = None
     """A caller that has other places for single values passes a list. They are then listed here, not in `refused`."""
 
@@ -99,7 +101,9 @@ class LineWriter:
         if doubtful:
             values, origins = rows.take((~is_done).nonzero()[0]).single_values()
             self._write_values(session, path, values, places[~is_done][origins].tolist(), batch, outcome)
-        outcome.refused |= {batch.line_numbers[row]: error.message for row, error in errors.items()}
+        for row, error in errors.items():
+            outcome.refused[batch.line_numbers[row]] = error.message
+            outcome.code = error.code
         return errors
 
     def _write_values(
@@ -119,6 +123,7 @@ class LineWriter:
             else:
                 (only,) = filter(None, values.shapes[values.shape_of[row]])
                 add_reason(outcome.refused, batch.line_numbers[origins[row]], name_of(only.name), error.message)
+                outcome.code = error.code
         if moved:
             values = replace(values.take(np.array(list(moved))), devices=list(moved.values()))
             self._write_values(session, path, values, [origins[row] for row in moved], batch, outcome)

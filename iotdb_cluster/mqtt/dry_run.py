@@ -23,7 +23,7 @@ from iotdb_cluster.mqtt.sinks import Stored
 from iotdb_cluster.mqtt.values import Point, points_of, type_of
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.timeseries.schema.shapes import wrong_type
-from iotdb_cluster.types.old_wording import BELOW_SERIES
+from iotdb_cluster.types.old_wording import below_series
 from iotdb_cluster.types.paths import node_of, nodes_of, series_path, stored_path
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
@@ -131,7 +131,7 @@ class PrintingSink:
         path = series_path(point.device, point.name)
         for above in _paths_above(path):
             if above in self._types:
-                return PathExists(f"device {point.device}: {BELOW_SERIES} {above}")
+                return below_series(point.device, above)
         if path in self._inner_paths:
             return PathExists(f"series {path}: the path has series below it or is a database")
         return None

@@ -8,12 +8,11 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Protocol
 
-from iotdb_cluster.errors import PathIllegal, RequestError, StatusCode
+from iotdb_cluster.errors import ErrorKind, PathIllegal, RequestError, StatusCode
 from iotdb_cluster.line_protocol.values import add_reason
 from iotdb_cluster.mqtt.remarks import About, Remarks, series_text
 from iotdb_cluster.mqtt.values import Point, parse_string, type_of
 from iotdb_cluster.types import second_series
-from iotdb_cluster.types.old_wording import BELOW_SERIES
 from iotdb_cluster.types.paths import MAX_LEVELS, check_series, name_of, nodes_of, series_path
 from iotdb_cluster.types.schema import DataType
 
@@ -137,11 +136,11 @@ class Placement:
 
     def _device_beside(self, device: str, error: RequestError) -> str | None:
         """If the device lies below a series, the same path with `_` after the name of that series."""
-        if error.code != StatusCode.PATH_ALREADY_EXIST_ERROR:
+        if error.kind is not ErrorKind.BELOW_SERIES:
             return None
         nodes = nodes_of(device)
         for count in range(self._prefix_levels + 1, len(nodes) + 1):
-            if error.message.endswith(f"{BELOW_SERIES} {'.'.join(nodes[:count])}"):
+            if error.message.endswith(f" {'.'.join(nodes[:count])}"):
                 return _beside(nodes, count)
         return None
 
@@ -175,7 +174,7 @@ def _is_wrong_type(error: RequestError) -> bool:
 
 
 def _has_series_below(error: RequestError) -> bool:
-    return error.code == StatusCode.PATH_ALREADY_EXIST_ERROR and not error.message.startswith("device ")
+    return error.code == StatusCode.PATH_ALREADY_EXIST_ERROR and error.kind is not ErrorKind.BELOW_SERIES
 
 
 def _in_second_series(point: Point) -> Point:

@@ -7,7 +7,7 @@ from typing import NamedTuple, Protocol
 import numpy as np
 
 from iotdb_cluster.client.statuses import is_transient
-from iotdb_cluster.errors import RequestError, RowsRefused, StatusCode, StatusError
+from iotdb_cluster.errors import ErrorKind, RequestError, RowsRefused, StatusCode, StatusError
 from iotdb_cluster.line_protocol.parser import Batch
 from iotdb_cluster.line_protocol.paths import DevicePaths, GivenPaths
 from iotdb_cluster.line_protocol.writer import LineWriter, Outcome, RefusedValue
@@ -17,7 +17,6 @@ from iotdb_cluster.mqtt.placement import Placement
 from iotdb_cluster.mqtt.remarks import Remarks
 from iotdb_cluster.mqtt.session import SubscriberSession
 from iotdb_cluster.mqtt.values import Point, point_at, rows_of
-from iotdb_cluster.types.old_wording import NEEDS_QUOTES
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.refused_writes import is_listed
 
@@ -74,7 +73,7 @@ class ClusterSink:
             stored = self._store(decoded)
         except RequestError as error:
             if is_listed(error) and error.code != StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
-                self._session.report_refusal([error.message])
+                self._session.report_refusal([error.message], error.code)
             raise
         if causes := list(dict.fromkeys(stored.remarks.refused.values())):
             self._session.report_refusal(causes[:_CAUSES_REPORTED])
@@ -100,7 +99,8 @@ class ClusterSink:
         for error in filter(_may_pass, refusals.values()):
             if not is_guess or error.code != StatusCode.NO_PERMISSION_ERROR:
                 raise error
-        return [(points[at].device, points[at].name) for at in sorted(refusals) if NEEDS_QUOTES in refusals[at].message]
+        texts = [points[at] for at in sorted(refusals) if refusals[at].kind is ErrorKind.NEEDS_QUOTES]
+        return [(point.device, point.name) for point in texts]
 
     def _write_points(self, points: Sequence[Point]) -> dict[int, RequestError]:
         try:

@@ -73,6 +73,14 @@ class PartsRefused(RequestError):
         self.answer = answer
 
 
+class UncountedRefusal(RequestError):
+    """An async handler raises this to respond with `error`, but to keep it out of the metrics."""
+
+    def __init__(self, error: RequestError) -> None:
+        super().__init__(error.message, code=error.code)
+        self.error = error
+
+
 @dataclass(frozen=True, slots=True)
 class Service:
     """The methods of one port."""
@@ -115,9 +123,15 @@ async def _refusals_answered(
 ) -> Any:
     try:
         return await result
+    except UncountedRefusal as uncounted:
+        return _answer_with(uncounted.error, refused)
     except RequestError as error:
         on_refusal(method, error)
-        return error.answer if isinstance(error, PartsRefused) else refused(error)
+        return _answer_with(error, refused)
+
+
+def _answer_with(error: RequestError, refused: Callable[[RequestError], Any]) -> Any:
+    return error.answer if isinstance(error, PartsRefused) else refused(error)
 
 
 @value

@@ -8,9 +8,10 @@ from iotdb_cluster.requests.clients import Clients
 from iotdb_cluster.requests.refusals import record_refusals
 from iotdb_cluster.requests.sessions import Caller, Session
 from iotdb_cluster.requests.statements.updates import UpdateExecutor
-from iotdb_cluster.rpc.dispatch import PartsRefused
+from iotdb_cluster.rpc.dispatch import PartsRefused, UncountedRefusal
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.refused_writes import is_listed
 from iotdb_cluster.types.wording import warning_text
 
 Status = TypeVar("Status")
@@ -35,8 +36,12 @@ class ClientCalls(Generic[Status]):
             try:
                 return await handler(request, session)
             except RequestError as error:
+                errors = error.errors if isinstance(error, PartsRefused) else [error]
                 if not session.reports_refusals:
-                    record_refusals(self._node, session, error.errors if isinstance(error, PartsRefused) else [error])
+                    record_refusals(self._node, session, errors)
+                elif all(map(is_listed, errors)):
+                    # The client may store these values elsewhere. It reports those that stay refused.
+                    raise UncountedRefusal(error) from error
                 raise
 
         return write

@@ -224,12 +224,20 @@ def heartbeat_response(given: HeartbeatAnswer, me: Node, header: structs.Node | 
     )
 
 
-def refused_rows(plan: int, refused: Mapping[int, RequestError]) -> list[structs.RefusedRows]:
+def refused_rows(plan: int, refused: Mapping[int, RequestError], *, names_kinds: bool) -> list[structs.RefusedRows]:
     """The rows of a block that were not written, grouped by the reason."""
     rows: dict[RequestError, list[int]] = {}
     for row, error in refused.items():
         rows.setdefault(error, []).append(row)
-    return [structs.RefusedRows(plan=plan, status=status_of(each), rows=encode_positions(rows[each])) for each in rows]
+    return [
+        structs.RefusedRows(
+            plan=plan,
+            status=status_of(each),
+            rows=encode_positions(rows[each]),
+            error_kind=each.kind if names_kinds else None,
+        )
+        for each in rows
+    ]
 
 
 def history_struct(committed: CommittedHistory) -> structs.CommittedHistory:

@@ -100,6 +100,8 @@ class Feature(Enum):
 
     SCAN_CLAUSES = FORMAT_7, "scans of devices with conditions, limits and aggregates"
 
+    TYPED_REFUSALS = FORMAT_7, "refusals of rows that name their kind"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

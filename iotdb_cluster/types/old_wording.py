@@ -5,7 +5,7 @@ has applied the meta log. Released clients never read the kind. So these message
 whenever an error comes without a kind.
 """
 
-from iotdb_cluster.errors import ErrorKind, StatusCode
+from iotdb_cluster.errors import BelowSeries, ErrorKind, StatusCode
 
 SLOT = "slot"
 MOVE = "move"
@@ -36,6 +36,10 @@ NEEDS_QUOTES = "is not a valid TEXT value"
 """With code 400, this follows a string without quotes whose series is TEXT."""
 
 
+def below_series(device: str, series: str) -> BelowSeries:
+    return BelowSeries(f"device {device}: {BELOW_SERIES} {series}")
+
+
 def kind_by_wording(code: int, message: str) -> ErrorKind | None:
     """The kind of an error that came without one. None if its receiver need not tell it from others of its code."""
     match code:
@@ -49,4 +53,8 @@ def kind_by_wording(code: int, message: str) -> ErrorKind | None:
             return ErrorKind.BLOCK_MUST_BE_SPLIT
         case StatusCode.TIME_OUT if QUERY_TIMEOUT in message:
             return ErrorKind.QUERY_TIMED_OUT
+        case StatusCode.PATH_ALREADY_EXIST_ERROR if message.startswith("device ") and BELOW_SERIES in message:
+            return ErrorKind.BELOW_SERIES
+        case StatusCode.EXECUTE_STATEMENT_ERROR if NEEDS_QUOTES in message:
+            return ErrorKind.NEEDS_QUOTES
     return None

@@ -132,6 +132,7 @@ def _type(spec: Any) -> FieldType:
 
 
 OPTIONAL_ARGUMENTS = {
+    "reportRefusal": {"code"},
     "backupOffer": {"bucket"},
     "backupStep": {"groupLimit"},
     "committedHistory": {"header"},

@@ -311,6 +311,7 @@ class RefusedRows(_Struct):
     plan: int
     status: TSStatus
     rows: bytes
+    error_kind: int | None = ...
 
 class RefusedWrite(_Struct):
     user: str

@@ -109,10 +109,11 @@ class Collectors:
             if call.body.count(b"\n") > LINES_MAX_COUNT:
                 text = f"a request has at most {LINES_MAX_COUNT} lines: send smaller batches"
                 raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
-            refused = self._writer.write(session, database or NO_DATABASE, call.body, precision, policy).refused
+            outcome = self._writer.write(session, database or NO_DATABASE, call.body, precision, policy)
+            refused = outcome.refused
             first = sorted(refused)[:SHOWN_LINES]
             if refused:
-                session.report_refusal([f"line {number}: {refused[number]}" for number in first])
+                session.report_refusal([f"line {number}: {refused[number]}" for number in first], outcome.code)
         if not refused:
             return Response(status_code=HTTPStatus.NO_CONTENT, headers=VERSION_HEADERS)
         # Collectors look for the words `partial write` and `dropped=`.

@@ -19,6 +19,7 @@ from iotdb_cluster.sql.rules import CURRENT, Rules
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import tree_order
 from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.old_wording import below_series
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema
@@ -147,7 +148,7 @@ class CatalogReader:
         found = await self.find([*above, path], frozenset(above))
         for other in above:
             if any(known.path == other for known in found[other]):
-                raise PathExists(f"device {split_series(path)[0]}: lies below the series {other}")
+                raise below_series(split_series(path)[0], other)
         if any(len(nodes_of(known.path)) > len(nodes) for known in found[path]):
             raise PathExists(f"series {path}: the path has series below it or is a database")
 

@@ -149,7 +149,7 @@ class PeerCalls:
         outcomes = [outcome_of(status, kinds.get(plan)) for plan, status in enumerate(answer.statuses)]
         refusals: dict[int, list[tuple[RequestError, Sequence[int]]]] = {}
         for each in answer.refused or ():
-            error = outcome_of(each.status)
+            error = outcome_of(each.status, each.error_kind)
             if error is None or not 0 <= each.plan < len(outcomes):
                 raise OutcomeUnknown(f"{to} refused rows without a reason, or of a plan that it was not given")
             refusals.setdefault(each.plan, []).append((error, decode_positions(each.rows)))

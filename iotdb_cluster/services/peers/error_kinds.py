@@ -5,19 +5,28 @@ To add such an error, give its class a new `ErrorKind`, and enter the class here
 
 from collections.abc import Mapping
 
-from iotdb_cluster.errors import BlockMustBeSplit, ErrorKind, NoReplica, RequestError, SlotMoving
+from iotdb_cluster.errors import (
+    BelowSeries,
+    BlockMustBeSplit,
+    ErrorKind,
+    NeedsQuotes,
+    NoReplica,
+    RequestError,
+    SlotMoving,
+)
 from iotdb_cluster.query.context import QueryTooLong
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.old_wording import kind_by_wording
 
 _CLASSES: Mapping[int | None, type[RequestError]] = {
-    each.kind: each for each in (NoReplica, SlotMoving, QueryTooLong, BlockMustBeSplit)
+    each.kind: each for each in (NoReplica, SlotMoving, QueryTooLong, BlockMustBeSplit, BelowSeries, NeedsQuotes)
 }
 
 
 def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind | None:
-    """The kind that another node is told. None for a success or an ordinary error, and in a cluster before format 5."""
-    if error is None or not supports(cluster_format, Feature.TYPED_ROUTING_ERRORS):
+    """The kind that another node is told. None for a success or an ordinary error, and before its format."""
+    feature = Feature.TYPED_REFUSALS if isinstance(error, BelowSeries | NeedsQuotes) else Feature.TYPED_ROUTING_ERRORS
+    if error is None or not supports(cluster_format, feature):
         return None
     return error.kind
 

@@ -46,6 +46,7 @@ from iotdb_cluster.services.peers.error_kinds import kind_to_send
 from iotdb_cluster.tls import is_issued_for
 from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.links import Links
@@ -257,11 +258,14 @@ class RaftService:
             return structs.ProposeAnswer(statuses=[], not_leader=True, leader=self._leader_struct(refusal.leader))
         except RequestError as error:
             outcomes = [error] * len(request.plans)
+        names_kinds = supports(self._node.cluster.state.format, Feature.TYPED_REFUSALS)
         refused = [
             each
             for plan, outcome in enumerate(outcomes)
             if isinstance(outcome, RowsNotWritten)
-            for each in refused_rows(plan, {row: error for error, rows in outcome.refusals for row in rows})
+            for each in refused_rows(
+                plan, {row: error for error, rows in outcome.refusals for row in rows}, names_kinds=names_kinds
+            )
         ]
         statuses = [status_of(outcome) for outcome in outcomes]
         kinds: dict[int, int] = {

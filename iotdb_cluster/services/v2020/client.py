@@ -252,15 +252,19 @@ class ClientService(ClientCalls[structs.TSStatus]):
         if refused:
             first = status_of(refused[min(refused)])
             raise PartsRefused(
-                refused.values(), structs.InsertBlocksAnswer(status=first, refused=refused_rows(0, refused))
+                refused.values(),
+                structs.InsertBlocksAnswer(status=first, refused=refused_rows(0, refused, names_kinds=True)),
             )
         return structs.InsertBlocksAnswer(status=self._done, refused=[])
 
     def report_refusal(
-        self, session_id: int, causes: Sequence[str], forwarded: Mapping[str, str], session: Session
+        self, session_id: int, causes: Sequence[str], forwarded: Mapping[str, str], code: int | None, session: Session
     ) -> None:
-        """Extension: a gateway adds a request to SHOW REFUSED WRITES."""
+        """Extension: a gateway or a subscriber adds a request to SHOW REFUSED WRITES, and to the metrics."""
         self._clients.report_refusal(session, causes, forwarded)
+        # Each code becomes a counter, so a caller must not invent codes.
+        known = next((each for each in StatusCode if each == code), StatusCode.EXECUTE_STATEMENT_ERROR)
+        self._node.context.metrics.refused("ClientExtension", "insertBlocks", known)
 
     async def report_job(self, session_id: int, sent: structs.JobStatus, session: Session) -> structs.TSStatus:
         """Extension: a job enters or renews itself in the cluster's list."""

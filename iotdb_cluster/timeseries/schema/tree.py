@@ -16,6 +16,7 @@ from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, Requ
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.old_wording import below_series
 from iotdb_cluster.types.paths import (
     ROOT,
     WILDCARD,
@@ -368,7 +369,7 @@ class SchemaTree:
             above, last = split_series(above)
             other = self.devices.get(above)
             if other is not None and last in other.template.measurements:
-                raise PathExists(f"device {device}: lies below the series {series_path(above, last)}")
+                raise below_series(device, series_path(above, last))
 
     def _check_measurement(self, database: str, device: str, measurement: str) -> None:
         """Raise `PathExists` if the series exists, or if something lies below its path."""
