@@ -49,6 +49,8 @@ def column_type(series_types: Collection[SeriesType]) -> pa.DataType:
 
 def converted(stored: pa.Array, target: pa.DataType, precision: Precision) -> pa.Array:
     """Convert stored values to the type of their column."""
+    if stored.type == target:
+        return stored
     if target == TIMESTAMPTZ:
         return to_timestamps(stored, precision)
     if target == pa.date32():

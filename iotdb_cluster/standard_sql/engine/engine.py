@@ -11,7 +11,7 @@ import pyarrow as pa
 from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.standard_sql.engine.column_references import with_listed_names, written_name
 from iotdb_cluster.standard_sql.engine.duck import Duck, Limits, error_of
@@ -22,17 +22,17 @@ from iotdb_cluster.standard_sql.engine.names import Written
 from iotdb_cluster.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
 from iotdb_cluster.standard_sql.engine.parsing import Query, nested_too_deeply
 from iotdb_cluster.standard_sql.engine.pushdown.planner import plan_scans
+from iotdb_cluster.standard_sql.engine.pushdown.subqueries import can_be_constant, replace_subqueries
 from iotdb_cluster.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.standard_sql.engine.relations import named_tables
-from iotdb_cluster.standard_sql.engine.scans import RowScan, Selection
+from iotdb_cluster.standard_sql.engine.scans.rows import RowScan
+from iotdb_cluster.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.standard_sql.engine.schemas import ListTables, Schemas
+from iotdb_cluster.standard_sql.engine.shapes import Shapes
 from iotdb_cluster.standard_sql.engine.statement import Statement
 from iotdb_cluster.standard_sql.engine.tables import Table
 from iotdb_cluster.standard_sql.engine.zones import zone_named
 from iotdb_cluster.standard_sql.errors import PgError, SqlState, pg_error_of
-
-_BATCH_ROWS = 16_384
-_BATCH_CELLS = 500_000
 
 _EXPLAIN_SCHEMA = pa.schema([("QUERY PLAN", pa.string())])
 
@@ -102,7 +102,7 @@ class Engine:
 
     def __init__(
         self,
-        session: Session,
+        session: InternalSession,
         limits: Limits | None = None,
         extension: Extension | None = None,
         *,
@@ -121,6 +121,7 @@ class Engine:
         self._schemas = Schemas(self._reader, list_tables or partial(ListingCache().tables, ""))
         self._resolved: dict[tuple[Written | None, Written], Table | pa.Table] = {}
         self._duck = Duck(limits or Limits())
+        self._shapes = Shapes()
         self._is_in_call = False
 
     @property
@@ -153,8 +154,8 @@ class Engine:
         """The types of the parameters and the columns of the result. No data is read."""
         with closing(self._new_statement()) as statement, self._call(statement):
             types = self._parameter_types(statement, query, declared)
-            tree = self._with_sources(statement, query, stand_ins(query.tree, types), pushdown=False)
-            _, schema = statement.bind(tree)
+            tree = self._prepared(query, stand_ins(query.tree, types))
+            schema = self._bind(statement, tree, pushdown=False)
             return Description(types, _EXPLAIN_SCHEMA if query.is_explain else schema)
 
     def execute(self, query: Query, parameters: Sequence[Parameter] = ()) -> Rows:
@@ -165,14 +166,15 @@ class Engine:
                 if any(each.is_untyped for each in parameters):
                     types = self._parameter_types(statement, query, [each.known_type for each in parameters])
                     parameters = [Parameter(each.value, kind) for each, kind in zip(parameters, types, strict=False)]
-                tree = self._with_sources(statement, query, parameters, pushdown=self.pushdown)
-                relation, schema = statement.bind(tree)
+                tree = self._prepared(query, parameters)
+                if self.pushdown and any(isinstance(found, Table) for found in self._resolved.values()):
+                    replace_subqueries(tree, partial(self._values_of, statement))
+                schema = self._bind(statement, tree, pushdown=self.pushdown)
                 if query.is_explain:
                     schema = _EXPLAIN_SCHEMA
-                    batches = iter([pa.record_batch([statement.describe_scans()], schema=schema)])
+                    batches = iter([pa.record_batch([[scan.describe() for scan in statement.scans]], schema=schema)])
                 else:
-                    batch_rows = min(_BATCH_ROWS, 1 + _BATCH_CELLS // len(schema))
-                    batches = iter(resources.enter_context(relation.to_arrow_reader(batch_rows)))
+                    batches = statement.start()
             return Rows(schema, batches, partial(self._call, statement), resources.pop_all())
 
     def interrupt(self) -> None:
@@ -184,21 +186,21 @@ class Engine:
         return self._duck.has_spilled()
 
     def close(self) -> None:
+        self._shapes.close()
         self._duck.close()
 
     def _new_statement(self) -> Statement:
-        with self._call():
-            return Statement(self._duck.cursor(self._time_zone), self._reader)
+        return Statement(self._duck, self._time_zone, self._shapes, self._reader)
 
-    def _with_sources(
-        self, statement: Statement, query: Query, parameters: Sequence[Parameter], *, pushdown: bool
-    ) -> exp.Expr:
-        """A copy of the query in which each table is a source of the statement."""
+    def _prepared(self, query: Query, parameters: Sequence[Parameter]) -> exp.Expr:
+        """A copy of the query with constants for all that depends on the session."""
         tree = with_values(query.tree, parameters)
         if self.extension is not None:
             tree = self.extension.rewrite(tree)
-        tree = with_listed_names(with_fixed_now(tree, datetime.now(UTC)), self._resolve)
+        return with_listed_names(with_fixed_now(tree, datetime.now(UTC)), self._resolve)
 
+    def _bind(self, statement: Statement, tree: exp.Expr, *, pushdown: bool) -> pa.Schema:
+        """Make each table a source of the statement, and return the columns of the result."""
         tables: list[tuple[exp.Table, Table]] = []
         for node in named_tables(tree):
             found = self._resolve(node)
@@ -208,12 +210,30 @@ class Engine:
                 statement.read_rows(node, found)
 
         if pushdown:
-            scans = plan_scans(tree, tables, statement, self._time_zone)
+            scans = plan_scans(tree, tables, statement)
         else:
             scans = [RowScan(Selection.of_all(table), table.schema.names) for _, table in tables]
         for (node, _), scan in zip(tables, scans, strict=True):
             statement.read_scan(node, scan)
-        return tree
+        return statement.bind(tree)
+
+    def _values_of(self, outer: Statement, subquery: exp.Expr, most: int) -> pa.Array | None:
+        """Run a subquery before its query. If DuckDB refuses it, the whole query decides what that means."""
+        with closing(self._new_statement()) as statement, self._interruption.stoppable(statement.interrupt):
+            try:
+                schema = self._bind(statement, subquery, pushdown=True)
+            except (PgError, duckdb.DataError, duckdb.ProgrammingError):
+                # Usually, it names a column of the outer query.
+                self._interruption.check()
+                return None
+            if len(schema) != 1 or not can_be_constant(schema.types[0]):
+                return None
+            values = statement.first_values(most + 1)
+            self._interruption.check()
+            if values is None or len(values) > most:
+                return None
+            outer.earlier_scans += statement.scans
+            return values
 
     def _resolve(self, node: exp.Table) -> Table | pa.Table:
         key = written_name(node.args["db"]) if node.db else None, written_name(node.this)

@@ -1,29 +1,31 @@
 """All requests of the engine to the nodes. They use the user's own login, so the nodes enforce the grants."""
 
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from iotdb_cluster.client.device_calls import DeviceBlock
-from iotdb_cluster.client.pages import Page
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.standard_sql.engine.tables import Device
-from iotdb_cluster.standard_sql.engine.times import TimeRange
+from iotdb_cluster.types.devices import DeviceScan, RowChoice, RowLimit
 from iotdb_cluster.types.paths import is_prefix, stored_path
 from iotdb_cluster.types.precision import Precision
 
-_FETCH_ROWS = 65_536
+_NO_DEVICE = "root.__none.__none"
+"""A scan of a path outside all databases needs no data group, so it also works while one is down."""
 
 
 class NodeReader:
     """DuckDB may read several sources in threads of its own, so the requests take turns on the session."""
 
-    def __init__(self, session: Session, interruption: Interruption) -> None:
+    def __init__(self, session: InternalSession, interruption: Interruption) -> None:
         self._session = session
         self._interruption = interruption
         self._lock = threading.Lock()
         self._versions: dict[str, int] = {}
+        self._takes_clauses = False
 
     @property
     def precision(self) -> Precision:
@@ -52,26 +54,29 @@ class NodeReader:
         kinds = zip(found.paths, found.kind_of.tolist(), strict=True)
         return [Device(path, series[kind], found.kinds[kind].tag_keys) for path, kind in kinds]
 
-    def rows(
-        self, devices: Sequence[str], measurements: Sequence[str], times: TimeRange, *, only_newest: bool
-    ) -> Iterator[DeviceBlock]:
-        """A row exists if any series of its device has a value, also one that is not among `measurements`."""
+    def takes_clauses(self) -> bool:
+        """False until an upgrade has finished: the nodes can then neither test values, nor limit, nor aggregate."""
+        if not self._takes_clauses:
+            probe = DeviceScan([_NO_DEVICE], frozenset(), 0, 0, RowChoice.ALL, limit=RowLimit(1, is_newest=True))
+            try:
+                with self._request():
+                    list(self._session.query_devices(probe))
+            except Unsupported:
+                return False
+            self._takes_clauses = True
+        return True
+
+    def rows(self, request: DeviceScan) -> Iterator[DeviceBlock]:
+        if not request.devices or request.first > request.last:
+            return
         with self._request():
-            if only_newest:
-                blocks = self._session.newest_rows(devices, measurements, times.first, times.last)
-            else:
-                blocks = self._session.scan(devices, measurements, times.first, times.last, all_rows=True)
+            blocks = self._session.query_devices(request)
         while True:
             with self._request():
                 block = next(blocks, None)
             if block is None:
                 return
             yield block
-
-    def query(self, sql: str) -> tuple[tuple[str, ...], Page]:
-        """The labels and all rows of a query in IoTDB's SQL."""
-        with self._request(), self._session.query(sql, fetch_size=_FETCH_ROWS) as result:
-            return result.columns, result.read()
 
     @contextmanager
     def _request(self) -> Iterator[None]:

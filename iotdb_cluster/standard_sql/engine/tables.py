@@ -6,19 +6,25 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
+import numpy as np
 import pyarrow as pa
+from numpy.typing import NDArray
 
-from iotdb_cluster.standard_sql.engine.column_types import FAMILY_NAMES, SeriesType, column_type, family_of
+from iotdb_cluster.standard_sql.engine.column_types import FAMILY_NAMES, SeriesType, column_type, family_of, stored_type
 from iotdb_cluster.standard_sql.engine.names import Named, Names
 from iotdb_cluster.standard_sql.engine.times import TIMESTAMPTZ
-from iotdb_cluster.types.paths import name_of, nodes_of, split_series
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.tag_paths import split_keyed_name
 
 TIME = "time"
 TIME_NS = "time_ns"
 DEVICE = "device"
 ALL_DEVICES = "all_devices"
+
+_GROUPINGS_MAX_COUNT = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +44,14 @@ class Field:
     measurement: str
     series_types: frozenset[SeriesType]
     type: pa.DataType
+
+    @property
+    def stored_types(self) -> list[DataType]:
+        return sorted({stored_type(each) for each in self.series_types})
+
+    @property
+    def has_integers(self) -> bool:
+        return DataType.INT32 in self.series_types or DataType.INT64 in self.series_types
 
     def is_in(self, series: Mapping[str, SeriesType]) -> bool:
         """True if a device with these series has values for the column."""
@@ -61,6 +75,9 @@ class Table:
         self.name = name
         self.devices = devices
         self.precision = precision
+        self.version = object()
+        """Stands for this listing of the table in the keys of caches, without keeping it alive."""
+        self._groupings: BoundedCache[tuple[str, ...], NDArray[np.int32]] = BoundedCache(_GROUPINGS_MAX_COUNT)
         self._has_tags = has_tags
         self._has_device = has_device
 
@@ -97,9 +114,26 @@ class Table:
         return frozenset(measurement for measurement, number in types.items() if number > 1)
 
     @cached_property
-    def devices_below(self) -> Counter[str]:
-        """The number of devices directly below each path."""
-        return Counter(split_series(device.path)[0] for device in self.devices)
+    def divided_measurements(self) -> frozenset[str]:
+        """The measurements that have several fields, such as one for numbers and one for strings."""
+        fields = Counter(field.measurement for field in self.fields.values())
+        return frozenset(measurement for measurement, number in fields.items() if number > 1)
+
+    @cached_property
+    def paths(self) -> tuple[str, ...]:
+        return tuple(device.path for device in self.devices)
+
+    def groups_by(self, keys: tuple[str, ...]) -> NDArray[np.int32]:
+        """A number for each device. Devices with one number agree in these keys, and in the types of their series."""
+        groups = self._groupings.get(keys)
+        if groups is None:
+            mixed = sorted(self.mixed_measurements)
+            types = [tuple(map(device.series.get, mixed)) for device in self.devices]
+            numbers: dict[object, int] = {}
+            traits = zip(types, *[self.keys[name].to_pylist() for name in keys], strict=True)
+            groups = np.array([numbers.setdefault(each, len(numbers)) for each in traits], np.int32)
+            self._groupings.put(keys, groups)
+        return groups
 
     @cached_property
     def schema(self) -> pa.Schema:

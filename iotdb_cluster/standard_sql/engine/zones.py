@@ -21,13 +21,18 @@ def zone_named(name: str) -> str:
         return "UTC"
     if (offset := OFFSET_ZONE.fullmatch(name)) is not None:
         return f"GMT{offset[1]}{offset[2]:0>2}:{offset[3]}"
-    found = _zones().get(name.lower())
+    found = known_zone(name)
     if found is None:
         raise PgError(
             SqlState.INVALID_PARAMETER_VALUE,
             f'invalid value for parameter "TimeZone": "{name[:100]}": use a name such as Europe/Berlin or UTC',
         )
     return found
+
+
+def known_zone(name: str) -> str | None:
+    """The proper spelling of a name such as Europe/Berlin, if there is such a zone."""
+    return _zones().get(name.lower())
 
 
 @cache

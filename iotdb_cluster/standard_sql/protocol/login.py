@@ -8,7 +8,6 @@ from pathlib import Path
 
 from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.standard_sql.catalog import Catalog
@@ -28,7 +27,9 @@ _NO_VARIABLES = (ARROW_OPTION, *forwarded_for("", ""), "client_encoding")
 _NAMES_SHOWN = 10
 
 
-def open_node_session(request: LoginRequest, client: str, key: str, node: NodeAddress, settings: Settings) -> Session:
+def open_node_session(
+    request: LoginRequest, client: str, key: str, node: NodeAddress, settings: Settings
+) -> InternalSession:
     """Log in at the node, which throttles wrong passwords by the address of the `client`. Raises `PgError`."""
     session = InternalSession(
         [(ip, node.port) for ip in node.ips],
@@ -62,7 +63,7 @@ def refuse_unconfined(user: str, settings: Settings) -> None:
 
 
 def open_engine(
-    session: Session,
+    session: InternalSession,
     request: LoginRequest,
     settings: Settings,
     spill_directory: Path,

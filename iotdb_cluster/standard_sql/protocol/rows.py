@@ -27,6 +27,7 @@ COLUMNS_MAX_COUNT = 32_767
 
 _ROW_HEAD_BYTES = 6
 """The length of the message, and the number of its columns."""
+_CELL_HEAD_BYTES = 4
 _ARRAY_SYNTAX = frozenset(b'{},"\\ \t\n\r\v\f')
 
 
@@ -47,13 +48,17 @@ def data_rows(
     batch: pa.RecordBatch, are_binary: Sequence[bool], time_zone: str, kind: FromServer = FromServer.DATA_ROW
 ) -> bytes:
     """One whole message for each row."""
-    sizes = np.full(len(batch), _ROW_HEAD_BYTES, np.int64)
+    sizes = np.full(len(batch), _ROW_HEAD_BYTES + _CELL_HEAD_BYTES * batch.num_columns, np.int64)
     parts = []
     for column, is_binary in zip(batch.columns, are_binary, strict=True):
         cells = _binary_cells(column) if is_binary else text_cells(column, time_zone)
-        lengths = pc.binary_length(cells).fill_null(NULL_LENGTH).to_numpy()
-        sizes += 4 + np.maximum(lengths, 0)
-        parts += [_big_endian(lengths), cells.fill_null(b"")]
+        lengths = pc.binary_length(cells)
+        if cells.null_count:
+            lengths = lengths.fill_null(NULL_LENGTH)
+            cells = cells.fill_null(b"")
+        numbers = lengths.to_numpy()
+        sizes += np.maximum(numbers, 0)
+        parts += [_big_endian(numbers), cells]
     head = (kind.value, _big_endian(sizes.astype(np.int32)), struct.pack("!H", batch.num_columns))
     rows = pc.binary_join_element_wise(*head, *parts, b"")
     # The values of a new array lie one after the other in its last buffer. Each row has one byte for its kind.
@@ -85,7 +90,7 @@ def text_cells(column: pa.Array, time_zone: str) -> pa.Array:
             texts = timestamp_texts(column, time_zone)
         case _:
             texts = column.cast(pa.string())
-    return texts.cast(pa.binary())
+    return texts.view(pa.binary())
 
 
 def _binary_cells(column: pa.Array) -> pa.Array:
@@ -117,8 +122,8 @@ def _each(column: pa.Array, encode: Callable[[Any], bytes]) -> pa.Array:
 
 def _big_endian(numbers: np.ndarray) -> pa.Array:
     swapped = numbers.astype(numbers.dtype.newbyteorder(">"))
-    fixed = pa.Array.from_buffers(pa.binary(swapped.itemsize), len(swapped), [None, pa.py_buffer(swapped)])
-    return fixed.cast(pa.binary())
+    offsets = np.arange(0, swapped.nbytes + 1, swapped.itemsize, dtype=np.int32)
+    return pa.Array.from_buffers(pa.binary(), len(swapped), [None, pa.py_buffer(offsets), pa.py_buffer(swapped)])
 
 
 def _number_cells(column: pa.Array) -> pa.Array:

@@ -12,7 +12,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.client.cluster_secrets import remember_configuration
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.node.certificates import node_certificates
 from iotdb_cluster.rpc.stream import Stream
@@ -175,7 +175,7 @@ class SqlServer:
             channel.send(FromServer.BACKEND_KEY, key)
             RequestLoop(channel, session, settings, sends_arrow=ARROW_OPTION in request.options).run()
 
-    def _open_node_session(self, request: LoginRequest, client: str) -> Session:
+    def _open_node_session(self, request: LoginRequest, client: str) -> InternalSession:
         try:
             return login.open_node_session(request, client, self._key, self._node, self._settings)
         except PgError as error:

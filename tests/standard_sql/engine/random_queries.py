@@ -30,7 +30,7 @@ class Queries:
 
     def next(self) -> str:
         forms = [self._rows, self._groups, self._groups, self._groups, self._newest, self._join, self._nested]
-        return self._pick([*forms, self._windows])()
+        return self._pick([*forms, self._windows, self._first_rows, self._first_buckets, self._subqueries])()
 
     # -- parts ---------------------------------------------------------------------------------------------------------
 
@@ -75,10 +75,51 @@ class Queries:
         calendar = [f"extract(hour from {of}time) < 12", f"{of}time::date <> ({self._time()})::date"]
         return self._pick([*[of + each for each in conditions], *calendar])
 
+    def _on_values(self, of: str) -> str:
+        operator = self._pick(["<", "<=", ">", ">=", "=", "<>"])
+        number = of + self._pick("xxfnk")
+        constants = ["0", "2", "-3", "2.5", "-0.25", "'4'", "24", "990", "1e1", "3::float8", "(1 + 1)", "NULL"]
+        first, second = self._some(constants, 2, 2)
+        negation = self._pick(["", "NOT "])
+        return self._pick(
+            [
+                f"{number} {operator} {first}",
+                f"{number} {operator} {first}",
+                f"{first} {operator} {number}",
+                f"{number} {negation}BETWEEN {first} AND {second}",
+                f"{number} {negation}IN ({first}, {second})",
+                f"{of}x {operator} '{self._pick(['NaN', 'Infinity', '-Infinity'])}'",
+                f"{of}n {operator} {2**60 + 500}",
+                f"{of}s {operator} '{self._pick(['on', '', 'Ü'])}'",
+                f"{of}ok IS {negation}{self._pick(['TRUE', 'FALSE'])}",
+                f"{of}ok {operator} {self._pick(['true', 'false'])}",
+                f"{of}{self._pick(COLUMNS[3:])} IS {negation}NULL",
+            ]
+        )
+
+    def _on_bucket(self, of: str) -> str:
+        operator = self._pick(["<", "<=", ">", ">=", "=", "="])
+        unit = self._pick(["hour", "day", "week", "month"])
+        instant = f"({self._time()})::timestamptz"
+        return self._pick(
+            [
+                f"{of}time::date {operator} {self._time()}",
+                f"date({of}time) IN (({self._time()})::date, {instant}::date)",
+                f"date_trunc('{unit}', {of}time) {operator} date_trunc('{unit}', {instant})",
+                f"time_bucket('7 hours', {of}time) {operator} {self._time()}",
+                f"extract(epoch from {of}time) {operator} extract(epoch from {instant})",
+            ]
+        )
+
+    def _limit(self) -> str:
+        count = self._pick([1, 2, 3, 7, 30])
+        return self._pick([f"LIMIT {count}", f"LIMIT {count} OFFSET 2", f"FETCH FIRST {count} ROWS ONLY"])
+
     def _condition(self, of: str = "") -> str:
         simple = [self._on_time, self._on_time, self._on_tags, self._on_tags, self._on_rows]
+        simple += [self._on_values, self._on_values, self._on_bucket]
         first, second = self._pick(simple)(of), self._pick(simple)(of)
-        return self._pick([first] * 8 + [f"({first} OR {second})", f"NOT ({first})"])
+        return self._pick([first] * 8 + [f"({first} OR {second})", f"NOT ({first})", f"NOT ({first} AND {second})"])
 
     def _where(self, *qualifiers: str) -> str:
         conditions = [self._condition(self._pick(qualifiers or [""])) for _ in range(self._pick([0, 1, 1, 2, 3]))]
@@ -99,6 +140,8 @@ class Queries:
                 f"floor(extract(epoch from time) / {seconds}) * {seconds}",
                 f"extract({self._pick(['hour', 'dow', 'day', 'minute'])} from time)",
                 "time::date",
+                f"date_trunc('{unit}', time::timestamp)",
+                "(time AT TIME ZONE 'Asia/Kathmandu')::date",
             ]
         )
 
@@ -107,9 +150,11 @@ class Queries:
         simple = [f"{self._pick(['sum', 'avg', 'min', 'max'])}({number})"] * 6
         simple += [f"count({field})", "min(time)", "max(time)", "count(DISTINCT site)", "max(line)"]
         simple += [f"sum({self._pick('xnk')}) / nullif(count({field}), 0)", "max(time) - min(time)"]
+        simple += ["count(*)", "count(*)", f"count(*) FILTER (WHERE {self._condition()})"]
+        simple += [f"avg(CASE WHEN {self._on_tags('')} THEN {number} END)"]
         if of_one_device:
             simple += [f"first({field}, time)", f"last({field}, time)"] * 2
-        others = ["count(*)", "max(s)", "bool_or(ok)", "stddev(f)", f"count(DISTINCT {field})", "sum(k * 2)"]
+        others = ["max(s)", "bool_or(ok)", "stddev(f)", f"count(DISTINCT {field})", "sum(k * 2)"]
         others += ["percentile_cont(0.3) WITHIN GROUP (ORDER BY k)", "count(x) FILTER (WHERE ok)", "count(line)"]
         return self._pick(simple if self._random.random() < 0.9 else others)
 
@@ -144,10 +189,46 @@ class Queries:
             ]
         )
 
+    def _first_rows(self) -> str:
+        direction = self._pick(["ASC", "DESC"])
+        items, ties = self._pick([("time", ""), (self._pick([*COLUMNS, "*"]), ", line, site")])
+        return f"SELECT {items} FROM m {self._where()} ORDER BY time {direction}{ties} {self._limit()}"
+
+    def _first_buckets(self) -> str:
+        bucket = self._pick([self._bucket()] * 9 + ["time"])
+        site = self._pick(["", "", ", site"])
+        having = self._pick([""] * 9 + ["HAVING max(x) > 10"])
+        order = f"{self._pick(['1', 'b'])} {self._pick(['ASC', 'DESC'])}{site}"
+        return (
+            f"SELECT {bucket} AS b{site}, {self._aggregate(of_one_device=False)} AS a FROM m {self._where()} "
+            f"GROUP BY 1{site} {having} ORDER BY {order} {self._limit()}"
+        )
+
+    def _subqueries(self) -> str:
+        edge = f"SELECT {self._pick(['min', 'max'])}(time) AS t FROM {self._pick('me')} {self._where()}"
+        number = self._pick("xfnk")
+        same_line = f"m.line = e.line AND {self._condition('m.')}"
+        return self._pick(
+            [
+                f"SELECT * FROM m WHERE time = ({edge})",
+                f"SELECT site, sum(n) FROM m WHERE line IN (SELECT DISTINCT line FROM m {self._where()}) GROUP BY 1",
+                f"SELECT count(*), max(x) FROM m WHERE time > ({edge}) - interval '3 hours' AND {self._condition()}",
+                f"WITH edge AS ({edge}) SELECT time, site FROM m WHERE time <= (SELECT t FROM edge)",
+                f"SELECT time, site FROM m WHERE {number} = (SELECT max({number}) FROM m {self._where()})",
+                f"SELECT time, k FROM e WHERE time >= (SELECT max(time) - interval '9 hours' FROM m WHERE {same_line})",
+                f"SELECT line, (SELECT count(*) + sum(k) FROM m WHERE {same_line}) FROM e GROUP BY line",
+                (
+                    "SELECT * FROM (SELECT DISTINCT line FROM e) e LEFT JOIN LATERAL "
+                    f"(SELECT time, x FROM m WHERE {same_line} ORDER BY time DESC, site LIMIT 1) newest ON true"
+                ),
+            ]
+        )
+
     def _join(self) -> str:
         kind = self._pick(["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"])
         right = self._pick(["e", "e", "m", f"(SELECT * FROM e {self._where()})"])
         more = [self._condition(self._pick(["a.", "b."])) for _ in range(self._pick([0, 1, 2]))]
+        more += self._pick([[], ["a.line = b.line"], ["b.site = a.site"]])
         on = self._pick([f"ON {' AND '.join(['a.time = b.time', *more])}"] * 3 + ["USING (time)", "USING (time, site)"])
         third = self._pick(["", "", "", f"{self._pick(['JOIN', 'LEFT JOIN', 'RIGHT JOIN'])} e c ON c.time = b.time"])
         where = self._where("a.", "b.")
@@ -160,6 +241,7 @@ class Queries:
         inner = self._pick(
             [
                 f"SELECT * FROM m {self._where()}",
+                f"SELECT m.time, site, line AS line, {fields} FROM m {self._where('m.')}",
                 f"SELECT time, site AS line, line AS site, {fields} FROM m {self._where()}",
                 f"SELECT time + interval '1 hour' AS time, line, site, {fields} FROM m",
                 "SELECT * FROM m ORDER BY time, line, site LIMIT 300",
@@ -172,6 +254,7 @@ class Queries:
             [
                 f"SELECT {columns} FROM ({inner}) t {self._where()}",
                 f"SELECT line, count(*), max(x) FROM ({inner}) t {self._where()} GROUP BY 1",
+                f"SELECT time FROM ({inner}) t {self._where('t.')} ORDER BY time DESC {self._limit()}",
                 f"WITH t AS ({inner}) SELECT {columns} FROM t {self._where()}",
                 f"WITH t AS ({inner}) SELECT k FROM t {self._where()} EXCEPT ALL SELECT k FROM t {self._where()}",
                 f"SELECT {columns} FROM m WHERE k > (SELECT avg(k) FROM e {self._where()})",

@@ -11,7 +11,7 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
-from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.standard_sql.engine import Engine, Limits, Parameter, Rows, parse
 from iotdb_cluster.standard_sql.errors import PgError
 from tests.nodes.rig import RunningNode
@@ -24,7 +24,7 @@ class Database:
     """`root.NAME`, whose schema is the engine's search path."""
 
     name: str
-    session: Session
+    session: InternalSession
     engine: Engine
 
     def execute(self, *statements: str) -> None:
@@ -53,7 +53,7 @@ def opened(
     node: RunningNode, name: str, user: str = "root", password: str = "root", limits: Limits | None = None
 ) -> Iterator[Database]:
     with (
-        Session([node.client_address], user, password, dialect="current", time_zone="UTC") as session,
+        InternalSession([node.client_address], user, password, dialect="current", time_zone="UTC") as session,
         closing(Engine(session, limits)) as engine,
     ):
         engine.search_path = [name]

@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.standard_sql.engine import parse
-from iotdb_cluster.standard_sql.engine.pushdown import partial_scan
+from iotdb_cluster.standard_sql.engine.pushdown import limits
 from iotdb_cluster.standard_sql.errors import PgError
 from tests.nodes.rig import CALM, new_nodes, running, wait_until_settled
 from tests.standard_sql.engine.postgres import postgres_answer, real_postgres
@@ -23,12 +23,12 @@ SEED = int(os.environ.get("FIRST", "1"))
 QUERIES = int(os.environ.get("QUERIES", "400"))
 QUERIES_OF_A_DATABASE = 100
 
-THRESHOLDS = {
-    "DEVICES_OF_A_REQUEST": [2, partial_scan.DEVICES_OF_A_REQUEST],
-    "FEW_ROWS_OF_A_DEVICE": [100, partial_scan.FEW_ROWS_OF_A_DEVICE],
-    "CELLS_OF_A_REQUEST": [2000, partial_scan.CELLS_OF_A_REQUEST],
-}
-"""With the low values, few devices and rows take the paths of many."""
+SAMPLE_ROWS = [(5, 40), limits.SAMPLE_ROWS]
+"""With the low values, few rows take the paths of many."""
+
+PLAN_PARTS = {"Rows of", "Newest rows of", "Aggregates of", "values:", "groups:"}
+PLAN_PARTS |= {f"{end} {unit}:" for end in ("newest", "oldest") for unit in ("rows", "windows")}
+"""Each rule of the pushdown must have been compared."""
 
 
 @pytest.mark.long
@@ -48,8 +48,7 @@ def test_random_queries(precision, tmp_path, monkeypatch):
                 postgres.execute("DROP TABLE IF EXISTS m, e")
                 moments = random.sample(MOMENTS, random.choice([1, 1, 2]))
                 load(random, moments, database, postgres)
-                for name, values in THRESHOLDS.items():
-                    monkeypatch.setattr(partial_scan, name, random.choice(values))
+                monkeypatch.setattr(limits, "SAMPLE_ROWS", random.choice(SAMPLE_ROWS))
                 queries = Queries(random, moments)
                 for _ in range(QUERIES_OF_A_DATABASE):
                     sql, zone = queries.next(), random.choice(ZONES)
@@ -59,10 +58,10 @@ def test_random_queries(precision, tmp_path, monkeypatch):
                     if (difference := difference_of(database, sql, names, rows)) is not None:
                         differences.append(f"{zone}: {sql}\n    {difference}")
                     else:
-                        scans.update(line.split()[0] for line in database.plan(sql))
+                        scans.update(part for line in database.plan(sql) for part in PLAN_PARTS if part in line)
 
     assert not differences, f"FIRST={SEED}, {len(differences)} differences:\n" + "\n".join(differences[:20])
-    assert {"Rows", "Newest", "Aggregates"} == set(scans)
+    assert PLAN_PARTS == set(scans)
 
 
 def difference_of(database: Database, sql: str, names: list[str], expected: list[Row]) -> str | None:

@@ -11,15 +11,14 @@ QUERIES = ["SELECT * FROM m", "SELECT sum(v) FROM m"]
 def run_before_the_first_read(monkeypatch, change):
     """The change comes after the query has found its tables."""
     pending = [change]
-    for name in ("rows", "query"):
-        real = getattr(NodeReader, name)
+    real = NodeReader.rows
 
-        def read(*arguments, real=real, **options):
-            while pending:
-                pending.pop()()
-            return real(*arguments, **options)
+    def read(*arguments):
+        while pending:
+            pending.pop()()
+        return real(*arguments)
 
-        monkeypatch.setattr(NodeReader, name, read)
+    monkeypatch.setattr(NodeReader, "rows", read)
 
 
 @pytest.mark.parametrize("sql", QUERIES)

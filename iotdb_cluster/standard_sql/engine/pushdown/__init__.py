@@ -1,5 +1,5 @@
-"""Lets the nodes do a part of a query: choose columns, devices and times, aggregate, or find the newest rows.
+"""Lets the nodes do a part of a query: choose columns and rows, aggregate, or stop at a limit.
 
-A scan may return more rows than the query needs, because DuckDB still tests all conditions. It must never return fewer.
-So each rule here applies only to forms that it knows, and anything else reads all rows.
+A scan may return more rows than the query needs, but never fewer. A condition leaves the query only if the scan applies
+it exactly. So each rule here applies only to forms that it knows, and anything else reads all rows.
 """

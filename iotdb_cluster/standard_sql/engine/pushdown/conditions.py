@@ -23,9 +23,10 @@ _NULL_REJECTING = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Betwee
 
 
 def conditions_on(relation: exp.Expr, tables: Sequence[exp.Table]) -> list[exp.Expr]:
-    """Copies of the conditions on a table or subquery in FROM. `tables` are the nodes of all the user's tables.
+    """The conditions on a table or subquery in FROM. `tables` are the nodes of all the user's tables.
 
-    Their columns have no qualifier. A condition with a column that the relation lacks is about another relation.
+    The qualifiers of their columns do not count. A condition with a column that the relation lacks is about another
+    relation. Those of the relation's own SELECT are nodes of the tree, and no copies.
     """
     clause = relation.parent
     select = clause.parent if isinstance(clause, exp.From | exp.Join) else None
@@ -34,8 +35,8 @@ def conditions_on(relation: exp.Expr, tables: Sequence[exp.Table]) -> list[exp.E
     joins: list[exp.Join] = select.args.get("joins") or []
     if not joins:
         own = [each for each in where_of(select) if _is_about(each, relation, allows_bare=True)]
-        return [*map(_unqualified, own), *_inherited(select, tables)]
-    if not all(map(_is_known, joins)) or (isinstance(clause, exp.Join) and clause.method == "ASOF"):
+        return [*own, *_inherited(select, tables)]
+    if not all(map(is_known_join, joins)) or (isinstance(clause, exp.Join) and clause.method == "ASOF"):
         # An ASOF join chooses the nearest row. Without that row, it would choose another one.
         return []
 
@@ -57,10 +58,10 @@ def conditions_on(relation: exp.Expr, tables: Sequence[exp.Table]) -> list[exp.E
         found += [each for each in conjuncts(clause.args.get("on")) if _is_about(each, relation, allows_bare=False)]
     if not has_right_join and any(relation is table for table in tables):
         found += _of_equal_times(relation, select, tables)
-    return [_unqualified(each) for each in found]
+    return found
 
 
-def _is_known(join: exp.Join) -> bool:
+def is_known_join(join: exp.Join) -> bool:
     return (
         has_only(join, "this", "on", "using", "side", "kind", "method")
         and join.kind in ("", "INNER", "OUTER", "CROSS")
@@ -80,10 +81,6 @@ def _rejects_null(condition: exp.Expr) -> bool:
     others = [each for each in condition.iter_expressions() if each.arg_key != "this"]
     # `<> ALL` of an empty array is true even for null.
     return all(is_constant(each) and not isinstance(each, exp.All) for each in others)
-
-
-def _unqualified(condition: exp.Expr) -> exp.Expr:
-    return condition.transform(lambda node: column(node.name) if isinstance(node, exp.Column) else node)
 
 
 def _of_equal_times(relation: exp.Expr, select: exp.Select, tables: Sequence[exp.Table]) -> Iterator[exp.Expr]:
@@ -116,19 +113,19 @@ def _inherited(select: exp.Select, tables: Sequence[exp.Table]) -> Iterator[exp.
     """The conditions of the outer query, if this SELECT only filters rows and computes columns."""
     if not has_only(select, "expressions", "from_", "where", "with_") or not all(map(is_scalar, select.expressions)):
         return
-    outer = _only_use_of(select)
+    outer = only_use_of(select)
     if outer is None:
         return
     for condition in conditions_on(outer, tables):
         origins = {each.name: _origin_of(each.name, select) for each in condition.find_all(exp.Column)}
         if None not in origins.values():
-            holder = exp.Paren(this=condition)
-            for each in list(condition.find_all(exp.Column)):
+            holder = exp.Paren(this=condition.copy())
+            for each in list(holder.find_all(exp.Column)):
                 each.replace(column(origins[each.name] or ""))
             yield holder.this
 
 
-def _only_use_of(select: exp.Select) -> exp.Expr | None:
+def only_use_of(select: exp.Select) -> exp.Expr | None:
     """The subquery around a SELECT, or the only reference to it if it is a WITH query."""
     parent = select.parent
     if isinstance(parent, exp.Subquery):

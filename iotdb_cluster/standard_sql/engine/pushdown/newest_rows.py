@@ -7,17 +7,22 @@ from sqlglot import exp
 from iotdb_cluster.standard_sql.engine.pushdown.expressions import (
     clauses_of,
     has_only,
+    is_about_keys,
     is_scalar,
+    own_columns,
+    sort_key,
     where_of,
 )
-from iotdb_cluster.standard_sql.engine.pushdown.selections import is_about_keys
+from iotdb_cluster.standard_sql.engine.pushdown.limits import row_count_of
 from iotdb_cluster.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.standard_sql.engine.templates import without_parentheses
 from iotdb_cluster.types.precision import Precision
 
 
 def needs_only_newest(select: exp.Select, table: Table) -> bool:
-    """True if an older row of a device cannot be in the result. The scan must apply all of WHERE."""
+    """True if an older row of a device cannot be in the result."""
+    if not _has_only_conditions_on_devices(select, table):
+        return False
     if not has_only(select, "expressions", "from_", "where", "with_", "distinct", "order", "limit", "offset"):
         return False
     if not all(map(is_scalar, clauses_of(select))):
@@ -29,9 +34,15 @@ def needs_only_newest(select: exp.Select, table: Table) -> bool:
     distinct = select.args.get("distinct")
     if distinct is not None:
         groups = distinct.args.get("on")
-        return groups is not None and all(_is_key(_meant(each, select), table) for each in groups.expressions)
-    limit = select.args.get("limit")
-    return isinstance(limit, exp.Limit) and _is_one(limit.expression) and not select.args.get("offset")
+        return groups is not None and all(_is_key(sort_key(each, select), table) for each in groups.expressions)
+    return row_count_of(select) == 1
+
+
+def _has_only_conditions_on_devices(select: exp.Select, table: Table) -> bool:
+    """True if WHERE keeps all rows of a device or none. It may compare tags with the columns of an outer query."""
+    conditions = where_of(select)
+    names = [table.column_named(each.name) for condition in conditions for each in own_columns(condition, select)]
+    return all(map(is_scalar, conditions)) and all(name in table.keys for name in names)
 
 
 def _keeps_first_row_numbers(select: exp.Select, table: Table) -> bool:
@@ -70,7 +81,7 @@ def _keeps_first_row_numbers(select: exp.Select, table: Table) -> bool:
 def _puts_newest_first(order: Sequence[exp.Ordered], table: Table, select: exp.Select | None) -> bool:
     """True if the order has only keys before the descending time. With `select`, it may name selected columns."""
     for number, ordered in enumerate(order, 1):
-        value = _meant(ordered.this, select) if select else without_parentheses(ordered.this)
+        value = sort_key(ordered.this, select) if select else without_parentheses(ordered.this)
         name = table.column_named(value.name) if isinstance(value, exp.Column) else None
         if table.is_time(name):
             # Rows of one microsecond have the same `time`, so further columns would choose among them.
@@ -79,20 +90,6 @@ def _puts_newest_first(order: Sequence[exp.Ordered], table: Table, select: exp.S
         if not _is_key(value, table):
             return False
     return False
-
-
-def _meant(node: exp.Expr, select: exp.Select) -> exp.Expr | None:
-    """The expression that ORDER BY or DISTINCT ON means by a position or an alias. None if that is not certain."""
-    node = without_parentheses(node)
-    items = select.expressions
-    if isinstance(node, exp.Literal):
-        is_position = node.is_int and 1 <= int(node.name) <= len(items) and not any(item.is_star for item in items)
-        return without_parentheses(items[int(node.name) - 1].unalias()) if is_position else None
-    if isinstance(node, exp.Column) and not node.table:
-        named = [item for item in items if item.alias.lower() == node.name.lower()]
-        if named:
-            return without_parentheses(named[0].unalias()) if len(named) == 1 else None
-    return node
 
 
 def _is_key(node: exp.Expr | None, table: Table) -> bool:

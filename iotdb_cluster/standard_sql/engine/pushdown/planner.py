@@ -11,40 +11,80 @@ from iotdb_cluster.standard_sql.engine.pushdown.expressions import (
     clauses_of,
     is_plain_relation,
     only_reader_of,
+    set_where,
     where_of,
 )
+from iotdb_cluster.standard_sql.engine.pushdown.flattening import flatten_around
+from iotdb_cluster.standard_sql.engine.pushdown.joined_keys import with_partners
+from iotdb_cluster.standard_sql.engine.pushdown.limits import window_limit, with_row_limit
 from iotdb_cluster.standard_sql.engine.pushdown.newest_rows import needs_only_newest
-from iotdb_cluster.standard_sql.engine.pushdown.selections import is_selecting, selection_of
-from iotdb_cluster.standard_sql.engine.scans import RowScan, Scan
+from iotdb_cluster.standard_sql.engine.pushdown.selections import selection_of
+from iotdb_cluster.standard_sql.engine.scans.rows import RowScan
+from iotdb_cluster.standard_sql.engine.scans.selection import Scan, Selection
 from iotdb_cluster.standard_sql.engine.statement import Statement
 from iotdb_cluster.standard_sql.engine.tables import TIME, Table
 
 
-def plan_scans(
-    tree: exp.Expr, tables: Sequence[tuple[exp.Table, Table]], statement: Statement, zone: str
-) -> list[Scan]:
-    """A scan for each table. A SELECT whose aggregates are pushed down is changed in the tree."""
-    nodes = [node for node, _ in tables]
-    names = {identifier.name.lower() for identifier in tree.find_all(exp.Identifier)}
-    scans: list[Scan] = []
+def plan_scans(tree: exp.Expr, tables: Sequence[tuple[exp.Table, Table]], statement: Statement) -> list[Scan]:
+    """A scan for each table. The tree loses the conditions that the scans apply, and its aggregates may change."""
+    if not tables:
+        return []
+    takes_clauses = statement.reader.takes_clauses()
     for node, table in tables:
-        selection, is_exact = selection_of(table, conditions_on(node, nodes), statement)
-        rows = RowScan(selection, _columns_of(node, table, names))
+        flatten_around(node, table)
+
+    nodes = [node for node, _ in tables]
+    selections: list[tuple[exp.Table, Selection]] = []
+    for node, table in tables:
+        tests_values = takes_clauses and not _may_merge_fields(node, table)
+        selection, applied = selection_of(table, conditions_on(node, nodes), statement, tests_values=tests_values)
+        selections.append((node, selection))
+        if applied and (select := only_reader_of(node)) is not None:
+            removed = set(map(id, applied))
+            set_where(select, [each for each in where_of(select) if id(each) not in removed])
+
+    names = {identifier.name.lower() for identifier in tree.find_all(exp.Identifier)}
+    scans = []
+    for node, selection in selections:
+        rows = RowScan(with_partners(node, selection, selections), _columns_of(node, selection.table, names))
         select = only_reader_of(node)
-        if select is None or not is_exact or not _has_only_own_columns(select, node):
-            scans.append(rows)
-        elif (partials := push_aggregates(select, selection, statement, zone)) is not None:
-            scans.append(partials)
-        else:
-            applies_where = all(is_selecting(each, table) for each in where_of(select))
-            scans.append(replace(rows, only_newest=applies_where and needs_only_newest(select, table)))
+        scans.append(rows if select is None else _scan_for(select, rows, statement, takes_clauses=takes_clauses))
     return scans
 
 
-def _has_only_own_columns(select: exp.Select, node: exp.Table) -> bool:
-    """False if the SELECT names a table of an outer query."""
-    qualifiers = {each.table.lower() for clause in clauses_of(select) for each in clause.find_all(exp.Column)}
-    return qualifiers <= {"", node.alias_or_name.lower()}
+def _scan_for(select: exp.Select, rows: RowScan, statement: Statement, *, takes_clauses: bool) -> Scan:
+    """The smallest scan for a SELECT of one table."""
+    table = rows.selection.table
+    correlated = _correlated_clauses(select)
+    if correlated - {"where"}:
+        return rows
+    if takes_clauses and not correlated and (limited := with_row_limit(rows, select, statement)) is not None:
+        return limited
+    if needs_only_newest(select, table):
+        return replace(rows, only_newest=True)
+    if not takes_clauses:
+        return rows
+    limit = window_limit(select, table, statement)
+    return push_aggregates(select, rows.selection, limit, statement) or replace(rows, limit=limit)
+
+
+def _may_merge_fields(node: exp.Table, table: Table) -> bool:
+    """After USING, the name of a field may stand for a column of another type, which rounds constants differently."""
+    select = node.parent_select
+    while select is not None:
+        for join in select.args.get("joins") or ():
+            names = [table.column_named(each.name) for each in join.args.get("using") or ()]
+            if join.method == "NATURAL" or any(name in table.fields for name in names):
+                return True
+        select = select.parent_select
+    return False
+
+
+def _correlated_clauses(select: exp.Select) -> set[str | None]:
+    """The clauses that name a table of an outer query."""
+    own = ("", select.args["from_"].this.alias_or_name.lower())
+    columns = ((clause, each) for clause in clauses_of(select) for each in clause.find_all(exp.Column))
+    return {clause.arg_key for clause, each in columns if each.table.lower() not in own}
 
 
 def _columns_of(node: exp.Table, table: Table, names: set[str]) -> list[str]:

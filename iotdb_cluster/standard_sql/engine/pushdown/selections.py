@@ -1,109 +1,90 @@
-"""Turns conditions into the devices and the range of time that a scan reads. DuckDB evaluates their constants."""
+"""Turns conditions into the devices, the range of time and the tests of values with which a scan reads."""
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from dataclasses import replace
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 from sqlglot import exp
 
-from iotdb_cluster.standard_sql.engine.pushdown.expressions import is_constant, is_scalar
-from iotdb_cluster.standard_sql.engine.scans import Positions, Selection
-from iotdb_cluster.standard_sql.engine.statement import Statement
-from iotdb_cluster.standard_sql.engine.tables import TIME, Table
-from iotdb_cluster.standard_sql.engine.templates import call, cast, column, without_parentheses
-from iotdb_cluster.standard_sql.engine.times import TimeRange
-
-_OPERATORS: dict[type[exp.Expr], str] = {exp.EQ: "=", exp.GT: ">", exp.GTE: ">=", exp.LT: "<", exp.LTE: "<="}
-_MIRRORED = {"=": "=", ">": "<", ">=": "<=", "<": ">", "<=": ">="}
-
-
-class _Bound(NamedTuple):
-    """A comparison of a column of time with a constant."""
-
-    column: str
-    operator: str
-    value: exp.Expr
+from iotdb_cluster.standard_sql.engine.meanings.expression_types import plain_type
+from iotdb_cluster.standard_sql.engine.meanings.type_names import TEXT
+from iotdb_cluster.standard_sql.engine.pushdown.comparisons import Comparison, comparison_in
+from iotdb_cluster.standard_sql.engine.pushdown.expressions import column_in, is_about_keys, unqualified
+from iotdb_cluster.standard_sql.engine.pushdown.time_bounds import exact_times, possible_times
+from iotdb_cluster.standard_sql.engine.pushdown.value_tests import count_tests, tests_for
+from iotdb_cluster.standard_sql.engine.scans.selection import Positions, Selection
+from iotdb_cluster.standard_sql.engine.statement import GIVEN, Statement
+from iotdb_cluster.standard_sql.engine.tables import Table
+from iotdb_cluster.standard_sql.engine.templates import column
+from iotdb_cluster.types.devices import SCAN_MAX_TESTS
+from iotdb_cluster.types.filters import CompareOp
 
 
-def selection_of(table: Table, conditions: Sequence[exp.Expr], statement: Statement) -> tuple[Selection, bool]:
-    """The rows that may meet the conditions, and whether it applies all those for which `is_selecting` is true."""
-    bounds = [bound for each in conditions for bound in _bounds_in(each, table)]
-    on_keys = [each for each in conditions if is_about_keys(each, table)]
-    everything = Selection.of_all(table)
-    times = _times_of(bounds, table, statement) if bounds else everything.times
-    devices = _devices_of(on_keys, table, statement) if on_keys else everything.devices
-    selection = Selection(table, everything.devices if devices is None else devices, times or everything.times)
-    return selection, devices is not None and times is not None
+def selection_of(
+    table: Table, conditions: Sequence[exp.Expr], statement: Statement, *, tests_values: bool
+) -> tuple[Selection, list[exp.Expr]]:
+    """The rows that may meet the conditions, and those conditions that each of these rows does meet."""
+    selection = Selection.of_all(table)
+    applied = []
+    on_keys = []
+    for condition in conditions:
+        comparison = comparison_in(condition)
+        if comparison and (times := exact_times(comparison, table, statement)) is not None:
+            selection = selection.within(times)
+            applied.append(condition)
+        elif comparison and (devices := _named_devices(comparison, table)) is not None:
+            selection = _of_devices(selection, devices)
+            applied.append(condition)
+        elif is_about_keys(condition, table):
+            on_keys.append(condition)
+        elif tests_values and (tests := tests_for(condition, table, statement)) is not None:
+            if count_tests(selection.condition + tests) <= SCAN_MAX_TESTS:
+                selection = replace(selection, condition=selection.condition + tests)
+                applied.append(condition)
+        elif comparison:
+            selection = selection.within(possible_times(comparison, table, statement))
+    if on_keys and (devices := _devices_with(on_keys, table, statement)) is not None:
+        selection = _of_devices(selection, devices)
+        applied += on_keys
+    return selection, applied
 
 
-def is_selecting(condition: exp.Expr, table: Table) -> bool:
-    """True if a selection can apply the condition."""
-    return is_about_keys(condition, table) or is_time_bound(condition, table)
+def _of_devices(selection: Selection, devices: Positions) -> Selection:
+    if len(selection.devices) < len(selection.table.devices):
+        devices = np.intersect1d(selection.devices, devices, assume_unique=True)
+    return replace(selection, devices=devices)
 
 
-def is_about_keys(node: exp.Expr, table: Table) -> bool:
-    """True if an expression has columns, and its value is the same for all rows of a device."""
-    names = [table.column_named(each.name) for each in node.find_all(exp.Column)]
-    return bool(names) and all(name in table.keys for name in names) and is_scalar(node)
-
-
-def is_time_bound(condition: exp.Expr, table: Table) -> bool:
-    """True if a condition compares the time with constants."""
-    return bool(_bounds_in(condition, table))
-
-
-def _bounds_in(condition: exp.Expr, table: Table) -> list[_Bound]:
-    """The bounds that together are the condition. Any other condition has none."""
-    if isinstance(condition, exp.Between) and not condition.args.get("symmetric"):
-        subject, tests = condition.this, [(">=", condition.args["low"]), ("<=", condition.args["high"])]
-    elif (operator := _OPERATORS.get(type(condition))) is None:
-        return []
-    elif is_constant(condition.expression):
-        subject, tests = condition.this, [(operator, condition.expression)]
-    else:
-        subject, tests = condition.expression, [(_MIRRORED[operator], condition.this)]
-
-    subject = without_parentheses(subject)
-    name = table.column_named(subject.name) if isinstance(subject, exp.Column) else None
-    if name is None or not table.is_time(name):
-        return []
-    are_values = all(is_constant(value) and not isinstance(value, exp.Any | exp.All) for _, value in tests)
-    return [_Bound(name, *test) for test in tests] if are_values else []
-
-
-def _times_of(bounds: Sequence[_Bound], table: Table, statement: Statement) -> TimeRange | None:
-    """Exactly the times within all bounds. None if a bound is no whole number, as with null and infinity."""
-    values = [
-        call("epoch_us", cast(each.value.copy(), "TIMESTAMPTZ")) if each.column == TIME else each.value.copy()
-        for each in bounds
-    ]
-    rows = statement.evaluate(exp.Select(expressions=values))
-    if rows is None or not all(isinstance(number, int) for number in rows[0]):
+def _named_devices(comparison: Comparison, table: Table) -> Positions | None:
+    """The devices for `tag = 'a'` and `tag IN ('a', 'b')`. These usual forms need no statement in DuckDB."""
+    keys = table.keys.get(column_in(comparison.subject, table) or "")
+    if keys is None or comparison.operators[0] is not CompareOp.EQ:
         return None
-    times = TimeRange()
-    for bound, number in zip(bounds, rows[0], strict=True):
-        within = _compared(bound.operator, number)
-        times &= TimeRange.of_micros(within, table.precision) if bound.column == TIME else within
-    return times
+    strings = [each.this if _is_cast_to_text(each) else each for each in comparison.constants]
+    if not all(each.is_string for each in strings):
+        return None
+    is_named = pc.is_in(keys, pa.array([each.name for each in strings], pa.string()))
+    return np.flatnonzero(is_named.to_numpy(zero_copy_only=False))
 
 
-def _compared(operator: str, number: int) -> TimeRange:
-    ranges = {
-        "=": TimeRange(number, number),
-        ">": TimeRange(first=number + 1),
-        ">=": TimeRange(first=number),
-        "<": TimeRange(last=number - 1),
-        "<=": TimeRange(last=number),
-    }
-    return ranges[operator]
+def _is_cast_to_text(node: exp.Expr) -> bool:
+    return isinstance(node, exp.Cast) and plain_type(node.to) == TEXT
 
 
-def _devices_of(conditions: Sequence[exp.Expr], table: Table, statement: Statement) -> Positions | None:
+def _devices_with(conditions: Sequence[exp.Expr], table: Table, statement: Statement) -> Positions | None:
     position = "position"
     while table.column_named(position):
         position += "_"
-    keys = pa.table({position: np.arange(len(table.devices)), **table.keys})
-    where = exp.and_(*conditions).transform(lambda node: column(node.name) if isinstance(node, exp.Column) else node)
-    rows = statement.evaluate(exp.select(column(position)).from_("given").where(where), keys)
+
+    def keys() -> pa.Table:
+        return pa.table({position: np.arange(len(table.devices)), **table.keys})
+
+    query = exp.Select(
+        expressions=[column(position)],
+        from_=exp.From(this=exp.table_(GIVEN)),
+        where=exp.Where(this=exp.and_(*map(unqualified, conditions), copy=False)),
+    )
+    rows = statement.evaluate_once(query, keys, table.version)
     return None if rows is None else np.array(sorted(row[0] for row in rows), np.int64)

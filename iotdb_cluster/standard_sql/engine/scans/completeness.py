@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pyarrow as pa
 
 from iotdb_cluster.standard_sql.engine.reader import NodeReader
-from iotdb_cluster.standard_sql.engine.scans import Scan
+from iotdb_cluster.standard_sql.engine.scans.selection import Scan
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 
 _PAUSE_FACTOR = 10

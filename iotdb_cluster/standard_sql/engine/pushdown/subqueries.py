@@ -1,0 +1,113 @@
+"""Replaces a subquery such as `(SELECT max(time) FROM pump)` by its value, so that a scan can apply its condition.
+
+The subquery runs only once. If it ran again with the query, it could find a newer row that the scan has left out.
+"""
+
+from collections.abc import Callable
+
+import pyarrow as pa
+from sqlglot import exp
+
+from iotdb_cluster.standard_sql.engine.meanings.type_names import name_of
+from iotdb_cluster.standard_sql.engine.pushdown.expressions import has_only, is_repeatable
+from iotdb_cluster.standard_sql.engine.relations import cte_of
+from iotdb_cluster.standard_sql.engine.templates import cast
+
+RunSubquery = Callable[[exp.Expr, int], pa.Array | None]
+"""Gives the values of a query of one column, which it may change. None if there are more than so many, or it fails."""
+
+_LIST_MAX_LENGTH = 1_000
+_STRING_MAX_LENGTH = 1_000
+
+_COMPARISONS = (exp.EQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Between)
+_OF_ONE_VALUE = (exp.Paren, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Cast, exp.Coalesce, exp.Anonymous)
+
+
+def replace_subqueries(tree: exp.Expr, run: RunSubquery) -> None:
+    """Inner subqueries come first, so an outer one already has their values."""
+    for node in reversed(list(tree.find_all(exp.Subquery))):
+        if not has_only(node, "this"):
+            continue
+        if isinstance(node.parent, exp.In) and node.arg_key == "query":
+            _replace_list(node.parent, run)
+        elif _is_compared(node) and (query := _by_itself(node)) is not None:
+            constants = _constants(run(query, 1))
+            if constants is not None:
+                node.replace(constants[0])
+
+
+def _replace_list(condition: exp.In, run: RunSubquery) -> None:
+    """`id IN (SELECT ...)`. In WHERE, a list with only null has the effect of an empty one."""
+    if isinstance(condition.this, exp.Column) and _is_required(condition):
+        query = _by_itself(condition.args["query"])
+        constants = None if query is None else _constants(run(query, _LIST_MAX_LENGTH))
+        if constants is not None:
+            condition.set("query", None)
+            condition.set("expressions", constants)
+
+
+def can_be_constant(kind: pa.DataType) -> bool:
+    """True if the string of each value reads back as that value."""
+    is_number = pa.types.is_integer(kind) or pa.types.is_floating(kind)
+    return is_number or pa.types.is_timestamp(kind) or kind in (pa.date32(), pa.string())
+
+
+def _is_compared(node: exp.Subquery) -> bool:
+    """True if a condition of WHERE compares an expression of columns with one of the subquery."""
+    operand: exp.Expr = node
+    while isinstance(operand.parent, _OF_ONE_VALUE):
+        operand = operand.parent
+    if not isinstance(operand.parent, _COMPARISONS) or not _is_required(operand.parent):
+        return False
+    return any(each.find(exp.Column) for each in operand.parent.iter_expressions() if each is not operand)
+
+
+def _is_required(condition: exp.Expr) -> bool:
+    clause = condition.parent
+    while isinstance(clause, exp.And | exp.Paren):
+        clause = clause.parent
+    return isinstance(clause, exp.Where)
+
+
+def _by_itself(node: exp.Subquery) -> exp.Expr | None:
+    """A copy of the subquery, with the WITH queries of the statement that it reads."""
+    root = node.root()
+    outermost = root.args.get("with_")
+    is_recursive = outermost is not None and outermost.recursive
+    needed: dict[int, exp.CTE] = {}
+    pending: list[exp.Expr] = [node]
+    while pending:
+        part = pending.pop()
+        # The part runs again if it gives no constants, or if the rest of the statement reads it, too.
+        if not is_repeatable(part):
+            return None
+        own = {id(cte) for cte in part.find_all(exp.CTE)}
+        for cte in filter(None, map(cte_of, part.find_all(exp.Table))):
+            if id(cte) in own:
+                continue
+            if cte.parent is not outermost or is_recursive:
+                return None
+            if (position := cte.index or 0) not in needed:
+                needed[position] = cte
+                pending.append(cte)
+    query: exp.Expr = node.this.copy()
+    if needed:
+        if query.args.get("with_") or not isinstance(query, exp.Select):
+            return None
+        query.set("with_", exp.With(expressions=[needed[position].copy() for position in sorted(needed)]))
+    return query
+
+
+def _constants(values: pa.Array | None) -> list[exp.Expr] | None:
+    """A query without rows gives one null."""
+    if values is None:
+        return None
+    try:
+        texts = [str(each) for each in values.drop_null().unique().to_pylist()]
+    except (OverflowError, ValueError):
+        # Python has no infinite times, and only years of four digits.
+        return None
+    if any("\0" in text or len(text) > _STRING_MAX_LENGTH for text in texts):
+        return None
+    literals: list[exp.Expr] = [exp.Literal.string(text) for text in texts]
+    return [cast(each, name_of(values.type)) for each in literals or [exp.Null()]]
