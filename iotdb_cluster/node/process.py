@@ -20,6 +20,7 @@ from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.journal import Journal
 from iotdb_cluster.logstore.settings import JournalSettings
 from iotdb_cluster.metrics import Metrics
+from iotdb_cluster.node.ballast_keeper import BallastKeeper
 from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
 from iotdb_cluster.node.config import password_cost
@@ -146,6 +147,8 @@ class NodeProcess:
             place_count=settings.query_running_max_count,
             timeout_ms=settings.query_timeout_ms,
         )
+        keeper = BallastKeeper(self._node.context, self._node.groups, self._disk.ballast)
+        self._node.context.runtime.after_turns(keeper.after_turn)
         self._node.introductions.replaces = replaces
         self._node.failing_processes = self._failing_processes
         self._servers = self._bind(codec)

@@ -32,7 +32,9 @@ from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.raft_member import RaftMember
 from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.system.ballast import BALLAST_FILE
 from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.disk import summed_by_wait
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
 from iotdb_cluster.types.report import (
@@ -105,6 +107,8 @@ def node_report(
         is_stopping=is_stopping,
         disk_free_bytes=context.disk.free_bytes(),
         disk_reserve_bytes=context.settings.disk_reserve_mb * MIB,
+        ballast_bytes=context.disk.size(BALLAST_FILE) if context.disk.exists(BALLAST_FILE) else 0,
+        waiting_space=summed_by_wait(space for member in groups for space in member.flushing.waiting_space()),
         client_ports={
             node.identifier: port for node in state.nodes if (port := introductions.client_port_of(node.identifier))
         },

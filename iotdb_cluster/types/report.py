@@ -12,6 +12,7 @@ from typing import Any, cast, get_args, get_origin
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.buckets import bucket_of
+from iotdb_cluster.types.disk import WaitingSpace
 from iotdb_cluster.types.formats import FORMAT_1, FORMAT_2
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Term
 
@@ -323,6 +324,10 @@ class Report:
     foreign_members: dict[NodeId, str] = field(default_factory=dict)
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
     disk: DiskReport = DiskReport()
+    ballast_bytes: int = 0
+    """The part of `disk_free_bytes` that a file keeps for this node, so that `df` shows it as used."""
+    waiting_space: tuple[WaitingSpace, ...] = ()
+    """While the disk is low, the space that deleted points still take."""
     avoids_leading: bool = False
     """The setting `avoid_leading`."""
     continuous_queries: tuple[QueryReport, ...] = ()

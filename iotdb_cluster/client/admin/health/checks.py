@@ -25,6 +25,7 @@ from iotdb_cluster.client.admin.health import (
     pipe_checks,
     query_checks,
     rollback_checks,
+    space_checks,
     zone_checks,
 )
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
@@ -58,7 +59,7 @@ CHECKS = (
     Check("replica_behind", Severity.FAULT, group_checks.replica_behind),
     Check("partly_cut_off", Severity.FAULT, node_checks.partly_cut_off),
     Check("format_conflict", Severity.FAULT, node_checks.format_conflict),
-    Check("disk_full", Severity.FAULT, node_checks.disk_full),
+    Check("disk_full", Severity.FAULT, space_checks.full),
     Check("file_damaged", Severity.FAULT, file_checks.damaged),
     Check("certificate_expired", Severity.FAULT, node_checks.certificate_expired),
     Check("move_stuck", Severity.FAULT, move_checks.stuck),
@@ -70,7 +71,7 @@ CHECKS = (
     Check("file_rewritten", Severity.WARNING, file_checks.rewritten),
     Check("node_overloaded", Severity.WARNING, node_checks.overloaded),
     Check("disk_slow", Severity.WARNING, disk_checks.slow),
-    Check("disk_low", Severity.WARNING, node_checks.disk_low),
+    Check("disk_low", Severity.WARNING, space_checks.low),
     Check("certificate_expiring", Severity.WARNING, node_checks.certificate_expiring),
     Check("query_results_lost", Severity.WARNING, query_checks.results_lost),
     Check("query_failing", Severity.WARNING, query_checks.failing),

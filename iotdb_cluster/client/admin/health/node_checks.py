@@ -5,10 +5,8 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report, group_name
-from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.wording import counted
 
 RENEW_DAYS = 30
@@ -226,25 +224,6 @@ def process_failing(survey: Survey) -> Iterator[Finding]:
 
 
 # -- disks and certificates
-
-
-def disk_full(survey: Survey) -> Iterator[Finding]:
-    for report in survey.reports.values():
-        if report.is_disk_full:
-            yield about_node(report.node, f"takes no writes, because its disk is full: {_room(report)}")
-
-
-def disk_low(survey: Survey) -> Iterator[Finding]:
-    for report in survey.reports.values():
-        if not report.is_disk_full and report.disk_free_bytes < low_disk_bytes(report.disk_reserve_bytes):
-            yield about_node(report.node, f"will soon take no writes, because its disk is filling up: {_room(report)}")
-
-
-def _room(report: Report) -> str:
-    return (
-        f"{report.disk_free_bytes // MIB} MB are free, and disk_reserve_mb is {report.disk_reserve_bytes // MIB}. "
-        "Make room, delete data, or set a TTL."
-    )
 
 
 _RENEW = "Renew it with 'iotdb-cluster cert'; the node needs no restart."

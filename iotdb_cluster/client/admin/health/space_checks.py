@@ -1,0 +1,68 @@
+"""Disks that are full or nearly so, and the deleted points that still take space there."""
+
+from collections.abc import Iterator
+from math import ceil
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_node
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.disk import Wait, WaitingSpace, low_disk_bytes
+from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.sizes import MIB
+
+_REMEDY = (
+    "Make room: remove other files, or enlarge the disk. Or back up to another disk, and then delete old points or set "
+    'a TTL (docs/operate.md, "A full disk").'
+)
+
+
+def full(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.is_disk_full:
+            yield about_node(report.node, f"takes no writes, because its disk is full: {_room(report)}")
+
+
+def low(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if not report.is_disk_full and report.disk_free_bytes < low_disk_bytes(report.disk_reserve_bytes):
+            yield about_node(report.node, f"will soon take no writes, because its disk is filling up: {_room(report)}")
+
+
+def _room(report: Report) -> str:
+    ballast = f" ({report.ballast_bytes // MIB} MB of them in its ballast file)" if report.ballast_bytes else ""
+    free = f"{report.disk_free_bytes // MIB} MB are free{ballast}"
+    sentences = [f"{free}, and disk_reserve_mb is {report.disk_reserve_bytes // MIB}."]
+    sentences += map(_waiting, report.waiting_space)
+    # Nobody should delete more while it is unknown what the last deletion has gained.
+    is_pending = any(_is_pending(space) for space in report.waiting_space)
+    sentences.append("Delete no more until that is done." if is_pending else _REMEDY)
+    return " ".join(sentences)
+
+
+def _is_pending(space: WaitingSpace) -> bool:
+    """A TTL always leaves some points that no flush has counted. They are no reason to wait."""
+    return space.wait in (Wait.ROOM, Wait.LOG) or (space.wait != Wait.SCATTERED and space.size_bytes >= MIB)
+
+
+def _waiting(space: WaitingSpace) -> str:
+    points = f"About {ceil(space.size_bytes / MIB)} MB of deleted points" if space.size_bytes else "Deleted points"
+    match space.wait:
+        case Wait.TURN if space.size_bytes:
+            return f"{points} are being freed."
+        case Wait.TURN:
+            return "The space of the latest deletions is freed within ten minutes, or after FLUSH."
+        case Wait.ROOM:
+            # A job may use only a part of the free space.
+            missing_mb = ceil(2 * space.missing_bytes / MIB)
+            return f"{points} wait, because new files must be written first: remove {missing_mb} MB of other files."
+        case Wait.SCATTERED:
+            return f"{points} stay, because they are only a small part of their files."
+        case Wait.READERS:
+            return f"{points} wait for the end of the queries, backups or copies that still read their files."
+        case Wait.DAMAGE:
+            return f"{points} wait for the repair of a damaged file."
+        case Wait.LOG:
+            return (
+                "It has no room for the writes that it has missed, so later deletions do not reach it: remove other "
+                'files there, or enlarge that disk (docs/operate.md, "A full disk").'
+            )
+    return f"{points} wait."

@@ -1,0 +1,142 @@
+"""Nodes on small ext4 file systems, which another program fills to the last byte. Mounting them needs root."""
+
+import errno
+import os
+import shutil
+import subprocess
+import time
+from contextlib import ExitStack
+
+import numpy as np
+import psycopg
+import pyarrow as pa
+import pytest
+
+from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.cli.local.running_clusters import note_cluster
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.sizes import MIB
+from tests.process.clusters import address, report_of
+from tests.process.conftest import wait_for
+
+pytestmark = [pytest.mark.process, pytest.mark.long]
+
+RESERVE_MB = 24
+DAY_MS = 86_400_000
+DAYS = 60
+ROWS_A_DAY = 10_000
+DEVICES = ("a", "b")
+
+
+def fill(directory):
+    """Take all free space, also what ext4 gives back only when it has placed the earlier writes."""
+    with open(directory / "other", "ab", buffering=0) as file:
+        for size in (MIB, 4096, 4096):
+            with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
+                while True:
+                    file.write(bytes(size))
+            os.fsync(file.fileno())
+
+
+@pytest.fixture(params=[1, 3], ids=["one node", "three nodes"])
+def plant(request, tmp_path):
+    """A cluster with 96 MB of random values in files of 8 MB, and the first timestamp."""
+    settings = {"disk_reserve_mb": RESERVE_MB, "segment_max_mb": 4, "log_keep_mb": 2, "memtable_limit_mb": 16}
+    cluster = LocalCluster.open(tmp_path / "cluster", node_count=request.param, settings=settings, with_gateways=True)
+    with ExitStack() as stack:
+        for node in cluster.nodes:
+            image = tmp_path / f"{node.name}.img"
+            node.directory.mkdir(exist_ok=True)
+            make = ["mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-d", node.directory, image, "256M"]
+            subprocess.run(make, check=True)
+            stack.callback(image.unlink)
+            subprocess.run(["mount", "-o", "loop", image, node.directory], check=True)
+            stack.callback(subprocess.run, ["umount", "--lazy", node.directory], check=True)
+        stack.callback(cluster.stop)
+        cluster.start()
+        cluster.wait_until_ready()
+        note_cluster(cluster.directory)
+        yield cluster, load(cluster)
+
+
+def session_of(cluster):
+    return Session([(node.ip, node.client_port) for node in cluster.nodes], dialect="current")
+
+
+def load(cluster):
+    # The gap between two days keeps the border of a TTL away from the points.
+    begin = time.time_ns() // 10**6 - DAYS * DAY_MS + DAY_MS // 2
+    random = np.random.default_rng(1)
+    with session_of(cluster) as session:
+        for day in range(DAYS):
+            times = np.tile(begin + day * DAY_MS + np.arange(ROWS_A_DAY), len(DEVICES))
+            values = {f"s{number}": random.random(len(times)) for number in range(10)}
+            table = pa.table({"time": times, "device": np.repeat(DEVICES, ROWS_A_DAY), **values})
+            session.insert_table(table, prefix="root.plant.press")
+            if day % 5 == 4:
+                session.execute("FLUSH")
+        assert takes_writes(session)
+    half = RESERVE_MB * MIB // 2
+    wait_for(lambda: all(report_of(node).ballast_bytes == half for node in cluster.nodes), "the ballast has grown")
+    wait_for(lambda: all(log_bytes(node) < 8 * MIB for node in cluster.nodes), "the log has given its space back")
+    return begin
+
+
+def log_bytes(node):
+    return int(
+        subprocess.run(["du", "-sb", node.directory / "raft"], capture_output=True, check=False).stdout.split()[0]
+    )
+
+
+def takes_writes(session):
+    try:
+        session.execute("INSERT INTO root.office.d(time, v) VALUES (1, 1)")
+    except RequestError:
+        return False
+    return True
+
+
+def rows_of(session):
+    return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
+
+
+@pytest.mark.parametrize(
+    ("remedy", "days_left"),
+    [
+        ("DROP DATABASE root.plant", 0),
+        ("DELETE TIMESERIES root.plant.press.b.*", DAYS),
+        ("DELETE FROM root.plant.press.b.* WHERE time >= {begin}", DAYS),
+        ("SET TTL TO root.plant 41d", 2 * 41),
+    ],
+    ids=["drop", "series", "delete", "ttl"],
+)
+def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, run_command, tmp_path, remedy, days_left):
+    cluster, begin = plant
+    first = cluster.nodes[0]
+    for node in cluster.nodes:
+        cluster.kill(node)
+        fill(node.directory)
+        assert 0 == shutil.disk_usage(node.directory).free
+    cluster.start()
+    cluster.wait_until_ready()
+
+    with session_of(cluster) as session:
+        for node in cluster.nodes:
+            fill(node.directory)
+        assert 2 * DAYS * ROWS_A_DAY == rows_of(session)
+        port = report_of(first).pg_port
+        with psycopg.connect(host=first.ip, port=port, user="root", password="root", dbname="plant") as connection:
+            assert [(2 * DAYS * ROWS_A_DAY,)] == connection.execute("SELECT count(s0) FROM press").fetchall()
+        assert not takes_writes(session)
+        assert "disk_full" in run_command("status", "--json", "--meta", address(first)).stdout
+        backup = run_command("backup", str(tmp_path / "backup"), "--node", f"{first.ip}:{first.client_port}")
+        assert 0 == backup.returncode, backup.stderr
+
+        for node in cluster.nodes:
+            fill(node.directory)
+        session.execute(remedy.format(begin=begin))
+        wait_for(lambda: not any(report_of(node).is_disk_full for node in cluster.nodes), "all nodes have room", 60)
+        wait_for(lambda: takes_writes(session), "writes resume")
+        assert days_left * ROWS_A_DAY == rows_of(session)
+    assert all(node.is_running for node in cluster.nodes)
