@@ -139,9 +139,12 @@ class Call:
         with self.gateway.sessions.of(self.account, timeout_ms, self.client, is_audited=False) as session:
             try:
                 yield session
-            except (HttpRefused, RequestError) as error:
-                if isinstance(error, HttpRefused) or is_listed(error):
-                    session.report_refusal([error.message])
+            except HttpRefused as error:
+                session.report_refusal([error.message])
+                raise
+            except RequestError as error:
+                if is_listed(error):
+                    session.report_refusal([error.message], error.code)
                 raise
 
     @property

@@ -285,3 +285,15 @@ def test_a_write_that_times_out_is_counted(http, session, current, database, doo
         patched.setattr(GroupClient, "leader", no_answer)
         write([("d", 2, {"number": 1.0})])
     assert before + 1 == refusals(http, 'iotdb_calls_refused_total{code="701"')
+
+
+def test_refused_lines_are_counted_once_with_their_code(http, session, database):
+    def counts():
+        return [refusals(http, f'iotdb_calls_refused_total{{code="{code}",method="insert') for code in (303, 602)]
+
+    session.execute(f"CREATE USER {database} 'a secret'")
+    assert 204 == http.post("/write", b"m x=1 1", db=database).status
+    before = counts()
+    assert 400 == http.post("/write", b'm x="warm" 2', db=database).status
+    assert 403 == http.post("/write", b"m x=3 3", db=database, headers={}, u=database, p="a secret").status
+    assert [count + 1 for count in before] == counts()

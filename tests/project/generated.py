@@ -12,6 +12,7 @@ import typer.main
 
 import iotdb_cluster
 from iotdb_cluster.cli.main import app
+from iotdb_cluster.cli.plain_help import argument_name
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import RequestError, StatusCode
@@ -84,18 +85,13 @@ def _commands() -> Iterator[str]:
     yield "\n| command | purpose | options |\n|---|---|---|"
     for name, command in commands().items():
         arguments = [each for each in command.params if each.param_type_name == "argument"]
-        usage = " ".join([name, *map(_argument, arguments)]).replace("|", "\\|")
+        usage = " ".join([name, *map(argument_name, arguments)]).replace("|", "\\|")
         options = " ".join(_option(each) for each in command.params if each not in arguments)
         yield f"| `{usage}` | {command.help.splitlines()[0]} | {options} |"
 
 
 def _option(option) -> str:
     return "/".join(f"`{flag}`" for flag in (*option.opts, *option.secondary_opts))
-
-
-def _argument(argument) -> str:
-    name = (argument.metavar or argument.name.upper()).removesuffix("...") + "..." * (argument.nargs < 0)
-    return name if argument.required else f"[{name}]"
 
 
 def _settings() -> Iterator[str]:
