@@ -142,7 +142,8 @@ class ControlLoop:
             return False
         moving = self._moves.moving_headers(meta, roster)
         caught_up, silent = self._caught_up(meta.raft, now_ms), silent_members(meta.raft, now_ms - self._contact_ms)
-        due = next_meta_membership(roster, membership, caught_up, moving, silent)
+        relieving = frozenset(new for old, new in meta.state.zones.successors.items() if old in silent)
+        due = next_meta_membership(roster, membership, caught_up, moving, silent, relieving)
         if due is not None:
             _change_membership(meta, due)
         return due is None

@@ -12,12 +12,18 @@ Nodes = frozenset[NodeId]
 
 
 def next_meta_membership(
-    roster: Roster, current: Membership, caught_up: Nodes, moving: Nodes, silent: Nodes = frozenset()
+    roster: Roster,
+    current: Membership,
+    caught_up: Nodes,
+    moving: Nodes,
+    silent: Nodes = frozenset(),
+    relieving: Nodes = frozenset(),
 ) -> Membership | None:
     """The next membership of the meta group, if any. It changes the role of one node.
 
     `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
-    `silent` are the members that have not answered the leader lately.
+    `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that
+    replace one of them.
     """
     leaving = sorted(current.voters & roster.leaving)
     if leaving and len(current.voters) > 1:
@@ -36,18 +42,21 @@ def next_meta_membership(
     is_calm = not moving and roster.change_under_way is None
     for node in roster.joining:
         identifier = node.identifier
-        if identifier in arriving and identifier in caught_up and (is_calm or _replaces_dead(roster, node, silent)):
+        if identifier not in arriving or identifier not in caught_up:
+            continue
+        if is_calm or _replaces_dead(roster, node, silent, relieving):
             return Membership(current.voters | {identifier}, current.learners - {identifier})
     return None
 
 
-def _replaces_dead(roster: Roster, node: Node, silent: Nodes) -> bool:
-    """True if a dead node can be removed only once `node` is on the ring, because too few would stay without it.
+def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) -> bool:
+    """True if the removal of a dead node waits for `node`: it is the successor, or too few would stay without it.
 
     Then `node` must not wait for other changes, which may wait for the dead node. But it bootstraps a group with the
     next nodes on the ring, and that group could never change its members without a live majority of them.
     """
-    if len(roster.staying) > roster.table.replica_num or silent.isdisjoint(roster.staying):
+    is_awaited = node.identifier in relieving or len(roster.staying) <= roster.table.replica_num
+    if not is_awaited or silent.isdisjoint(roster.staying):
         return False
     new_group = roster.table.with_node(node).group_of(node.identifier)
     initial_members = {member.identifier for member in new_group}

@@ -22,7 +22,8 @@ def checked_change(payload: Payload, roster: Roster, book: MoveBook, live: Nodes
     """Return the entry to log, or raise `MajorityMissing`. `live` are the nodes that answer the leader."""
     if payload.kind == EntryKind.REPLICAS:
         count = read_all(read_replicas, "REPLICAS", payload.body)
-        after = roster.after_replicas(count, roster.table.meta_index)
+        # Whether the format allows a change during a removal is decided when the entry is applied.
+        after = roster.after_replicas(count, roster.table.meta_index, may_relieve=True)
         if after is not roster and (missing := _missing_majority(roster, after, book, live, None)):
             remedy = "start or replace these nodes first"
             raise MajorityMissing(f"{count} replicas are not possible now: {missing}; {remedy}")

@@ -293,7 +293,9 @@ class MetaState:
             case NodeRemoval(node, is_urgent):
                 return replace(self, roster=roster.after_removing(node, is_urgent=is_urgent, moving=self._moving))
             case ReplicaCount(count):
-                return replace(self, roster=roster.after_replicas(count, index, moving=self._moving))
+                may_relieve = supports(self.format, Feature.FEWER_REPLICAS_IN_REMOVALS)
+                roster = roster.after_replicas(count, index, moving=self._moving, may_relieve=may_relieve)
+                return replace(self, roster=roster)
             case AccountChange():
                 return replace(self, accounts=self.accounts.after(change))
             case NewTagKeys(keys):

@@ -159,10 +159,13 @@ class Roster:
             return self._without(frozenset({identifier}))
         return replace(self, leaving=self.leaving | {identifier})
 
-    def after_replicas(self, count: int, index: LogIndex, *, moving: str | None = None) -> "Roster":
+    def after_replicas(
+        self, count: int, index: LogIndex, *, moving: str | None = None, may_relieve: bool = False
+    ) -> "Roster":
         """REPLICAS. The same number again changes nothing. Raise `MetadataRefused`, or `ChangeRunning`.
 
         Groups that still change their members do not matter: if a new member dies, the number must be lowered again.
+        With `may_relieve`, a lower number does not wait for a removal either, which may lack room for the present one.
         """
         most = len(self.staying)
         if not 1 <= count <= most:
@@ -174,7 +177,8 @@ class Roster:
             return self
         on_ring = sorted(self.leaving & self.table.identifiers)
         under_way = f"node {on_ring[0]} is leaving" if on_ring else moving
-        if under_way is not None:
+        relieves_removal = may_relieve and bool(on_ring) and count < self.table.replica_num
+        if under_way is not None and not relieves_removal:
             raise ChangeRunning(f"{under_way}: try again when that is done")
         return replace(self, table=replace(self.table, replica_num=count, meta_index=index))
 

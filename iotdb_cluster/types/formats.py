@@ -102,6 +102,8 @@ class Feature(Enum):
 
     TYPED_REFUSALS = FORMAT_7, "refusals of rows that name their kind"
 
+    FEWER_REPLICAS_IN_REMOVALS = FORMAT_7, "lower numbers of replicas while a node leaves"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description
