@@ -53,7 +53,7 @@ def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> No
     console.print(f"format {status.format}{': the upgrade is complete' if status.upgrade_complete else ''}")
     if status.expiry_delay_s:
         delay = duration_text(status.expiry_delay_s)
-        console.print(f"expiry is {delay} behind the clock: the cluster was off, or the clock has jumped")
+        console.print(f"expiry is {delay} behind the clock, after a shutdown or a jump")
     if status.zone_verdict is not None:
         console.print(status.zone_verdict, markup=False, soft_wrap=True)
     for node in status.nodes:

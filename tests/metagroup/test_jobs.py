@@ -12,7 +12,7 @@ from iotdb_cluster.metagroup.jobs import JobDropped, JobKey, JobReported
 from iotdb_cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
-from iotdb_cluster.types.jobs import Incident, JobState, JobStatus
+from iotdb_cluster.types.jobs import Incident, JobState, JobStatus, JobTrouble
 from tests.metagroup.story import Story
 
 MINUTE = 60_000
@@ -132,3 +132,9 @@ def test_the_leader_refuses_an_entry_beyond_the_limits(fields):
     payload = JobReported("root", b"", 0, replace(JobStatus("mqtt", "plant", MINUTE), **fields)).payload()
     with pytest.raises(MalformedInput):
         decode_change(payload.kind, payload.body)
+
+
+def test_a_job_that_died_while_the_clock_was_ahead_is_silent_after_the_correction():
+    log = Log()
+    log.report(at_ms=1_000 * MINUTE)
+    assert [(), (JobTrouble.SILENT,)] == [log.job.troubles(minutes * MINUTE) for minutes in (999, 10)]

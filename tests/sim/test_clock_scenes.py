@@ -126,6 +126,17 @@ def test_a_pipe_sends_every_point_while_the_clock_of_one_side_is_wrong(side, yea
         assert (sites.edge.content(), []) == (sites.centre.content(), sites.edge.losses())
 
 
+def test_a_continuous_query_does_not_claim_the_future_after_a_correction():
+    scene = ClockScene()
+    scene.sql(HOURLY)
+    scene.come_to_rest()
+    before = scene.rows("SHOW CQS")
+    scene.set_error(10 * YEAR_MS)
+    assert before != scene.rows("SHOW CQS")
+    scene.set_error(0)
+    assert before == scene.rows("SHOW CQS")
+
+
 def play_wrong_clocks(seed):
     """Clocks go wrong for hours, and machines lose their power, while a continuous query reads the points."""
     random = Random(seed)

@@ -117,10 +117,13 @@ def test_a_node_stops_at_the_entry_that_raises_the_format_beyond_its_own(node):
         state.apply(Entry(1, state.applied + 1, payload.kind, payload.body))
 
 
-@pytest.mark.parametrize("kind", [EntryKind.ACCOUNT, EntryKind.TAG_KEYS, EntryKind.ADD_NODE, EntryKind.MOVE_STEP])
+@pytest.mark.parametrize(
+    "kind", [EntryKind.ACCOUNT, EntryKind.TAG_KEYS, EntryKind.ADD_NODE, EntryKind.MOVE_STEP, EntryKind.TIME_BASE]
+)
 def test_the_leader_logs_nothing_that_it_cannot_decode(kind):
     scene = Scene(nodes=1).boot()
     meta = scene.member(scene.nodes[0])
+    scene.run_until(lambda: None if meta.state.time_base else "none yet", 5_000, "the first record of the time")
     last, outcomes = meta.raft.last_id, []
     proposal = meta.execute([plan_of(Payload(kind, b"\xff"))], Deadline.after(meta.context.clock, 1_000))
     scene.nodes[0].run(proposal, lambda found, error: outcomes.extend(found))

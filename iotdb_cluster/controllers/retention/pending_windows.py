@@ -54,7 +54,9 @@ class PendingWindows:
 
     def computed_until(self, query: ContinuousQuery) -> int:
         """The start of the first window that is not computed, or has to be computed again."""
-        return self.schedule_of(query).start_of(self._first_window(query, only_due=True))
+        schedule = self.schedule_of(query)
+        # Windows that were computed while the clock was ahead do not count, because their points are yet to come.
+        return schedule.start_of(min(self._first_window(query, only_due=True), schedule.due(self._now)))
 
     def is_behind(self, query: ContinuousQuery) -> bool:
         """True if a window that is due is still to be computed."""

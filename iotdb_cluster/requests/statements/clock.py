@@ -18,6 +18,8 @@ from iotdb_cluster.types.wording import counted
 CONFIRMATION_MS = 15 * 60_000
 """The time in ACCEPT CLOCK may differ from the clock by so much. So an old script cannot accept a later jump."""
 RULES_NAMED_MAX = 20
+NOTABLE_DELAY = 0.01
+"""SET TTL warns if expiry is behind the clock by more than this share of the TTL."""
 
 
 async def accept_clock(update: UpdateContext, statement: AcceptClock) -> None:
@@ -55,10 +57,10 @@ def _points_at_stake(update: UpdateContext, base: TimeBase) -> str:
     return f"the points {', '.join(parts)}"
 
 
-def warning_of_ignored_jump(node: NodeParts) -> str:
-    """For SET TTL, which deletes less than its author may expect. Empty if expiry follows the clock."""
+def warning_of_ignored_jump(node: NodeParts, ttl_ms: int) -> str:
+    """For SET TTL, which deletes less than its author may expect. Empty if the delay hardly matters."""
     base = node.cluster.state.time_base
-    if base is None or base.ahead_ms <= 0:
+    if base is None or base.ahead_ms <= NOTABLE_DELAY * ttl_ms:
         return ""
     return (
         f"the TTL counts back from {utc_text(base.trusted_ms)} for now, although the clock shows "

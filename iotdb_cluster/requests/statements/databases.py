@@ -164,7 +164,7 @@ class DatabaseStatements:
 
     async def _warn_of_ttl(self, statement: sql.SetTtl) -> None:
         if statement.ttl_ms != FOR_EVER and statement.database not in self._created:
-            self._update.warn(warning_of_ignored_jump(self._node))
+            self._update.warn(warning_of_ignored_jump(self._node, statement.ttl_ms))
         if warning := unit_warning(statement, self._rules):
             self._update.warn(warning)
         if statement.database not in self._created:
