@@ -1,6 +1,6 @@
 """Runs of values, such as the points of each window, and one partial aggregate for each run."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -40,6 +40,13 @@ def joined_runs(found: Sequence[RunStatistics]) -> RunStatistics:
         np.concatenate([each.last for each in found]),
         {name: np.concatenate([each.partials[name] for each in found]) for name in found[0].partials},
     )
+
+
+def equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:
+    """Each different number, with the ascending positions at which it occurs."""
+    order = np.argsort(numbers, kind="stable")
+    different, begins = np.unique(numbers[order], return_index=True)
+    return zip(different.tolist(), np.split(order, begins[1:]), strict=False)
 
 
 class Runs:

@@ -121,6 +121,11 @@ class StoreReads:
         with self._state.lock:
             return self._state.schema.change_count
 
+    @property
+    def schema_identity(self) -> object:
+        """Another object after each change of a series, also of its properties."""
+        return self._state.schema.version
+
     def find(self, path: str) -> TimeseriesSchema | None:
         with self._state.lock:
             found = self._state.schema.find(path)

@@ -63,6 +63,12 @@ def _random_aggregation(random, device_count, keys):
         if key[1] in NUMBERS and random.random() < 0.5:
             functions.append(PartialFunction.SUM)
         partials += [Partial(function, key) for function in functions]
+    if random.random() < 0.25:
+        # These can stop early.
+        time, value = random.choice(
+            [(PartialFunction.MIN_TIME, PartialFunction.FIRST), (PartialFunction.MAX_TIME, PartialFunction.LAST)]
+        )
+        partials = [Partial(time), *[Partial(function, key) for key in keys for function in (time, value)]]
     groups = random.choices(range(random.choice([1, 3, 1_000])), k=device_count)
     width = random.choice([0, 0, 0, 1, 3, 4, 8, 100, 2**63 - 1])
     return Aggregation(groups, tuple(partials), width, origin=random.choice([0, 0, 0, -5, 2**62 + 1]))

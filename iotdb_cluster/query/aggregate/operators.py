@@ -3,7 +3,7 @@
 Both give a row for each group. The columns are the results of the calls, then the last time of the group (`__endTime`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 from math import inf
@@ -14,58 +14,84 @@ import numpy as np
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
-from iotdb_cluster.query.aggregate.aggregate_scan import aggregate_once, aggregator_of
+from iotdb_cluster.query.aggregate.aggregators import Aggregator
 from iotdb_cluster.query.context import Guard
 from iotdb_cluster.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
-from iotdb_cluster.query.functions.partial_aggregates import merged
+from iotdb_cluster.query.functions.partial_aggregates import SeriesAggregates, merged
 from iotdb_cluster.query.functions.sql_types import stored_type
 from iotdb_cluster.query.functions.windows import Grid, Groups
 from iotdb_cluster.query.operators.streams import Computed, RowStream
-from iotdb_cluster.query.predicates import Predicate, all_of, value_test
+from iotdb_cluster.query.predicates import Predicate, all_of, time_range, value_test
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.sql.expressions import Call, Expression
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.schema import DataType
 
+AggregatorFor = Callable[[AggregatePlan, Predicate | None], Aggregator]
+"""Creates an aggregator for the points at which a condition is true."""
+
 
 def combine_aggregates(
-    sources: Sources, plan: AggregatePlan, condition: Predicate | None, grid: Grid, rules: Rules, *, shows_last: bool
+    aggregator_for: AggregatorFor,
+    plan: AggregatePlan,
+    condition: Predicate | None,
+    grid: Grid,
+    rules: Rules,
+    guard: Guard,
+    *,
+    shows_last: bool,
 ) -> RowStream:
     """Aggregate points where they are stored, and combine the partial results. The windows must not overlap.
 
     With `shows_last`, the time of a row is the last one of its window.
     """
-    aggregator = aggregator_of(sources, plan, condition, grid.windows)
-
-    async def of_numbers(call: StoredCall, block: Grid) -> Column:
-        """Compute a call again without NaN. Partial results cannot tell: NaN is the greatest value on all nodes."""
-        parts = []
-        for at in call.positions:
-            is_number = value_test(at, plan.series[at].data_type, CompareOp.LTEQ, inf)
-            alone = AggregatePlan(plan.series, [StoredCall(call.function, (at,))])
-            parts.append((await aggregate_once(sources, alone, all_of(condition, is_number), block))[at])
-        return merged(parts).result(call.function)
+    aggregator = aggregator_for(plan, condition)
 
     async def rows_of(block: Grid) -> Rows:
-        sources.context.check()
-        found, columns = await aggregator.aggregate(block), []
-        for function, at, is_exact in plan.calls:
-            together = found[at[0]] if len(at) == 1 else merged([found[each] for each in at])
-            if is_exact:
-                check_exact(together, function, plan.series[at[0]].path)
-            columns.append(together.result(function, rules.empty_sum_is_zero))
-        if not rules.nan_is_greatest:
-            for number in plan.greatest_decimals:
-                if np.isnan(columns[number].values).any():
-                    columns[number] = prefer_numbers(columns[number], await of_numbers(plan.calls[number], block))
+        guard.check()
+        columns = await results_of(aggregator_for, plan, condition, block, rules, await aggregator.aggregate(block))
         lasts = block.lasts()
         return Rows(lasts if shows_last else block.starts(), (*columns, Column(lasts)))
 
     steps = (partial(rows_of, block) for block in grid.blocks(len(plan.calls)))
     return Computed((*plan.data_types, DataType.INT64), steps, aggregator.close)
+
+
+async def results_of(
+    aggregator_for: AggregatorFor,
+    plan: AggregatePlan,
+    condition: Predicate | None,
+    grid: Grid,
+    rules: Rules,
+    found: Mapping[int, SeriesAggregates],
+    name_of: Callable[[str], str] = str,
+) -> list[Column]:
+    """A column for each call, from the partial aggregates that were `found`. `name_of` names a series in refusals."""
+
+    async def of_numbers(call: StoredCall) -> Column:
+        """Compute a call again without NaN. Partial results cannot tell: NaN is the greatest value on all nodes."""
+        parts = []
+        for at in call.positions:
+            is_number = value_test(at, plan.series[at].data_type, CompareOp.LTEQ, inf)
+            alone = AggregatePlan(plan.series, [StoredCall(call.function, (at,))])
+            within = time_range(grid.first, grid.last, all_of(condition, is_number))
+            with closing(aggregator_for(alone, within)) as aggregator:
+                parts.append((await aggregator.aggregate(grid))[at])
+        return merged(parts).result(call.function)
+
+    columns = []
+    for function, at, is_exact in plan.calls:
+        together = found[at[0]] if len(at) == 1 else merged([found[each] for each in at])
+        if is_exact:
+            check_exact(together, function, name_of(plan.series[at[0]].path))
+        columns.append(together.result(function, rules.empty_sum_is_zero))
+    if not rules.nan_is_greatest:
+        for number in plan.greatest_decimals:
+            if np.isnan(columns[number].values).any():
+                columns[number] = prefer_numbers(columns[number], await of_numbers(plan.calls[number]))
+    return columns
 
 
 class Input(NamedTuple):

@@ -16,7 +16,7 @@ from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType, kind_of, s
 from iotdb_cluster.query.functions.weighted import WEIGHTED, formula_of
 from iotdb_cluster.query.functions.windows import Groups
 from iotdb_cluster.query.rows import Rows, concat_rows, empty_column, scattered
-from iotdb_cluster.sql.expressions import Call, Constant, Expression, Time, text_of
+from iotdb_cluster.sql.expressions import Call, Constant, Expression, MergedSeries, Path, Time, text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -75,10 +75,23 @@ def kind_of_aggregate(call: Call, known: Mapping[Expression, SqlType], rules: Ru
     if name == "count_if" and kind is not DataType.BOOLEAN:
         raise ExpressionRefused(f"{text_of(call)}: {call.written} needs a condition")
     if name in _PICKED:
+        _check_merged_types(call, known)
         return kind
     if name in _MOMENTS:
         return DataType.DOUBLE
     return result_type(Function(name), stored_as(kind)) if name in STANDARD else DataType.INT64
+
+
+def _check_merged_types(call: Call, known: Mapping[Expression, SqlType]) -> None:
+    """The result of the call is a value of any of its series, so one type must hold the values of all."""
+    argument = call.arguments[0]
+    if isinstance(argument, MergedSeries):
+        types = {stored_as(known[Path(path)]) for path in argument.paths}
+        if len(types) > 1 and not NUMBERS.issuperset(types):
+            names = " and ".join(sorted(each.name for each in types))
+            raise ExpressionRefused(
+                f"{text_of(call)[:200]} merges series of the types {names}: select series of one type, or only numbers"
+            )
 
 
 def prefers_nan(name: str, data_type: DataType) -> bool:

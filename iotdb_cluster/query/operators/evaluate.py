@@ -24,22 +24,27 @@ def evaluate(
 ) -> RowStream:
     """Compute columns. With `needed`, a row is left out unless it has a value at one of these places."""
 
-    def evaluated(rows: Rows) -> Rows:
-        batch: Batch | None = None
-        columns: list[Column] = []
-        for output, data_type in zip(outputs, data_types, strict=True):
-            if isinstance(output, int):
-                columns.append(rows.columns[output])
-            elif isinstance(output, bytes):
-                texts = np.empty(len(rows), object)
-                texts.fill(output)
-                columns.append(Column(texts))
-            elif output is None:
-                columns.append(empty_column(len(rows), data_type))
-            else:
-                batch = batch or Batch(rows, layout)
-                columns.append(batch.column(output, data_type))
-        rows = Rows(rows.times, tuple(columns))
+    def of_batch(rows: Rows) -> Rows:
+        rows = evaluated(rows, layout, outputs, data_types)
         return rows if needed is None else rows.where(rows.select(needed).has_value())
 
-    return Mapped(stream, data_types, evaluated)
+    return Mapped(stream, data_types, of_batch)
+
+
+def evaluated(rows: Rows, layout: Layout, outputs: Sequence[Output], data_types: DataTypes) -> Rows:
+    """Compute the columns of one batch."""
+    batch: Batch | None = None
+    columns: list[Column] = []
+    for output, data_type in zip(outputs, data_types, strict=True):
+        if isinstance(output, int):
+            columns.append(rows.columns[output])
+        elif isinstance(output, bytes):
+            texts = np.empty(len(rows), object)
+            texts.fill(output)
+            columns.append(Column(texts))
+        elif output is None:
+            columns.append(empty_column(len(rows), data_type))
+        else:
+            batch = batch or Batch(rows, layout)
+            columns.append(batch.column(output, data_type))
+    return Rows(rows.times, tuple(columns))

@@ -7,7 +7,9 @@ from functools import lru_cache, partial
 from itertools import groupby, islice, product, repeat
 
 from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.query.aggregate.operators import Input, aggregate_rows, combine_aggregates
+from iotdb_cluster.query.aggregate.aggregate_scan import aggregator_of
+from iotdb_cluster.query.aggregate.class_aggregator import ClassAggregator
+from iotdb_cluster.query.aggregate.operators import AggregatorFor, Input, aggregate_rows, combine_aggregates
 from iotdb_cluster.query.aggregate.weighted import WeightedAggregator
 from iotdb_cluster.query.functions.aggregates import arguments_of
 from iotdb_cluster.query.functions.calendar import Calendar
@@ -60,6 +62,8 @@ class AggregatePlanner:
         self._grouping = grouping = bound.query.grouping
         self._context = context = sources.context
         self._sources = sources
+        self._finder = finder
+        self._classes = bound.classes
         self.calendar = (
             Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
         )
@@ -87,7 +91,7 @@ class AggregatePlanner:
                 if len(some) == 1:
                     yield some[0], self._groups(some[0], numbers)
                     continue
-                joined = _joined(some)
+                joined = joined_scope(some)
                 shared = SharedRows(self._groups(joined, numbers))
                 end_of_group, at = len(joined.aggregates), 0
                 for scope in some:
@@ -125,14 +129,28 @@ class AggregatePlanner:
             blocks = grid.blocks(len(scope.aggregates))
             return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
         if scope.stored is not None and not grid.overlaps:
-            sources, condition = self._sources, all_of(self._times, scope.pushed[0])
-            return combine_aggregates(sources, scope.stored, condition, grid, scope.rules, shows_last=self._shows_last)
+            condition = all_of(self._times, scope.pushed[0])
+            return combine_aggregates(
+                self._aggregators(grid),
+                scope.stored,
+                condition,
+                grid,
+                scope.rules,
+                self._context,
+                shows_last=self._shows_last,
+            )
+        assert self._classes is None, "the rows of a sample would pass for those of its class"
         rows_of = partial(aggregate_rows, inputs or self._inputs(scope), scope.aggregates, scope.rules, self._context)
         steps = (
             partial(rows_of, Groups.of(block), block.lasts() if self._shows_last else block.starts())
             for block in grid.blocks(len(scope.aggregates))
         )
         return Computed(_types_of(scope), steps)
+
+    def _aggregators(self, grid: Grid) -> AggregatorFor:
+        if self._classes is None:
+            return partial(aggregator_of, self._sources, windows=grid.windows)
+        return partial(ClassAggregator, self._finder, self._classes.members)
 
     async def _with_weighted(self, scope: Scope, block: Grid, inputs: Sequence[Input] | None) -> Rows:
         """The rows of a scope that has time-weighted aggregates. Its other aggregates take their usual way."""
@@ -210,7 +228,7 @@ def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
 
 
 @lru_cache(8)
-def _joined(scopes: tuple[Scope, ...]) -> Scope:
+def joined_scope(scopes: tuple[Scope, ...]) -> Scope:
     """One scope with the series and the aggregates of several."""
     series = tuple([each for scope in scopes for each in scope.series])
     kinds = {name: kind for scope in scopes for name, kind in scope.kinds.items()}

@@ -74,7 +74,7 @@ class Binder:
     def __init__(self, query: Query, rules: Rules, cache: "StatementCache") -> None:
         self._query = query
         self._cache = cache
-        self._times, where = without_times(query.where, rules)
+        self.times, where = without_times(query.where, rules)
         grouping = _ANY_WINDOWS if isinstance(query.grouping, TimeGroups) else query.grouping
         is_same = where is query.where and grouping is query.grouping
         self._key = query if is_same else replace(query, where=where, grouping=grouping), rules
@@ -112,7 +112,7 @@ class Binder:
             size = len(catalog) + characters // _CHARACTERS_PER_SERIES + sum(map(len, catalog.values()))
             if size <= BOUND_MATCHES:
                 self._cache.put(self._key, _KnownStatement(self._shape, catalog, found), size)
-        return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self._times)
+        return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self.times)
 
 
 class _Shape(NamedTuple):

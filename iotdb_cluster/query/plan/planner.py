@@ -25,6 +25,8 @@ from iotdb_cluster.query.operators.streams import Computed, Concat, Limit, Pages
 from iotdb_cluster.query.plan.aggregate_planner import AggregatePlanner, filtered_rows
 from iotdb_cluster.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.query.plan.by_device import DeviceBatches, plain_devices
+from iotdb_cluster.query.plan.class_binder import ClassBinder
+from iotdb_cluster.query.plan.device_aggregates import DeviceAggregates
 from iotdb_cluster.query.plan.explain import explain
 from iotdb_cluster.query.plan.row_order import RowOrder
 from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
@@ -70,31 +72,52 @@ class QueryPlanner:
         """For a caller that binds by itself. `answer` reads from the members that this reader has caught up."""
         return self._catalog
 
-    async def bound(self, query: Query, may_read: MayRead = None, require: Require = lambda paths: None) -> BoundQuery:
+    async def bound(
+        self,
+        query: Query,
+        may_read: MayRead = None,
+        require: Require = lambda paths: None,
+        *,
+        grants: frozenset[str] | None = None,
+        needs_all_series: bool = False,
+    ) -> BoundQuery:
         """Find the series of the query and bind it to them. Without `may_read`, all series count.
 
-        `require` gets the series that will be read, and raises an error to refuse them.
+        `require` gets the series that will be read, and raises an error to refuse them. If these two restrict the user,
+        `grants` must have the paths at and below which they do not. Unless the caller `needs_all_series`, the scopes
+        may have only samples of many devices.
         """
         binder = Binder(query, self._rules, self._node.caches.of(StatementCache))
+        by_classes = None
+        if (query.by_device or query.levels or query.tags) and not needs_all_series:
+            by_classes = ClassBinder(self._catalog, query, self._rules, binder.patterns)
+            sampled = await by_classes.bound(grants, lambda found: self._with_tags(query, _readable(found, may_read)))
+            if sampled is not None:
+                return sampled
         runs = RunFinder(self._catalog, binder.patterns, self._rules) if binder.may_read_runs else None
         if runs is not None and await runs.has_many():
             return await self._bound_to_runs(binder, runs, may_read, require)
         catalog = await self._catalog.matching(binder.patterns, self._rules)
         if runs is not None and not runs.remember(sum(map(len, catalog.values()))) and await runs.can_list():
             return await self._bound_to_runs(binder, runs, may_read, require)
+        if by_classes is not None:
+            by_classes.remember(catalog)
         catalog = _readable(catalog, may_read)
         if more := binder.device_patterns(catalog):
             catalog = {**catalog, **_readable(await self._catalog.matching(more, self._rules), may_read)}
-        if query.tags:
-            with_tags = self._node.cluster.state.tag_keys.with_tags
-            catalog = {
-                pattern: [KnownSeries(with_tags(each.schema), each.group) for each in found]
-                for pattern, found in catalog.items()
-            }
         self._context.check()
-        bound = binder.bind(catalog)
+        bound = binder.bind(self._with_tags(query, catalog))
         require(series.path for scope in bound.scopes for series in scope.series)
         return bound
+
+    def _with_tags(self, query: Query, catalog: Catalog) -> Catalog:
+        if not query.tags:
+            return catalog
+        with_tags = self._node.cluster.state.tag_keys.with_tags
+        return {
+            pattern: [KnownSeries(with_tags(each.schema), each.group) for each in found]
+            for pattern, found in catalog.items()
+        }
 
     async def _bound_to_runs(
         self, binder: Binder, finder: RunFinder, may_read: MayRead, require: Require
@@ -203,7 +226,7 @@ class _Plan:
         scopes = self._bound.scopes
         shown = tuple([column.data_type for column in self._bound.distinct])
         types = shown + tuple([_type_of_key(scopes, place) for place in range(len(scopes[0].keys))])
-        order = RowOrder.of(self._query, scopes, len(shown))
+        order = RowOrder.of(self._bound, len(shown))
         stream: RowStream = Concat(types, self._scope_streams(order, types))
         if order.across_scopes:
             stream = materialize(stream, self._context, order.across_scopes, self._needed_rows)
@@ -215,7 +238,12 @@ class _Plan:
         """Each window is a row, even without points. So LIMIT and OFFSET may choose them before any point is read."""
         if self._aggregates.calendar is None or order.needs_sort or self._query.fill or self._query.having:
             return False
-        return not any(scope.needs_all_rows for scope in order.scopes)
+        return not self._has_sample_devices and not any(scope.needs_all_rows for scope in order.scopes)
+
+    @property
+    def _has_sample_devices(self) -> bool:
+        """True if each scope stands for many devices, which all have rows of their own."""
+        return self._query.by_device and self._bound.classes is not None
 
     def _limited(self, stream: RowStream) -> RowStream:
         query = self._query
@@ -227,13 +255,20 @@ class _Plan:
         """The rows of the scopes, one after the other. Each is filled alone, so it never gets a value of another."""
         query, scopes = self._query, order.scopes
         alone = partial(self._raw_rows, order, types)
+        needed_rows = None if order.across_scopes else self._needed_rows
+        if self._has_sample_devices:
+            devices = DeviceAggregates(self._finder, self._bound, self._aggregates.calendar, types)
+            if query.fill or (order.within_scope and not order.across_scopes):
+                yield from devices.each_device(partial(self._sorted_and_filled, order=order))
+            else:
+                yield devices.rows(needed_rows)
+            return
         if scopes[0].aggregates:
             offset, limit = (query.offset, query.limit) if self._limit_chooses_windows(order) else (0, None)
             for scope, groups in self._aggregates.streams(scopes, offset, limit):
                 yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
             return
         may_scan = query.by_device and not (order.within_scope or query.fill or query.fill_at)
-        needed_rows = None if order.across_scopes else self._needed_rows
         plain = plain_devices(self._finder, scopes, self._bound.times, needed_rows) if may_scan else None
         if plain is None:
             yield from map(alone, scopes)

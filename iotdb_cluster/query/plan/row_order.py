@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from iotdb_cluster.query.operators.sort import SortColumn
-from iotdb_cluster.query.plan.scopes import Scope
+from iotdb_cluster.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.sql.tree import Query, SortBy
 
 _DEVICE_PLACE = 0
@@ -22,15 +22,17 @@ class RowOrder:
     """The keys of a last sort over all rows. Empty if none is needed."""
 
     @classmethod
-    def of(cls, query: Query, scopes: Sequence[Scope], shown: int) -> "RowOrder":
+    def of(cls, bound: BoundQuery, shown: int) -> "RowOrder":
         """Rows have `shown` columns, and then one for each expression of ORDER BY."""
+        query, scopes = bound.query, bound.scopes
         keys = _sort_columns(query, shown)
         within = [key for key in keys if not (query.by_device and key.place == _DEVICE_PLACE)]
         if within == [_OLDEST_FIRST]:
             within = []
         if query.by_device and keys and keys[0].place == _DEVICE_PLACE:
             return cls(sorted(scopes, key=lambda scope: scope.labels, reverse=keys[0].descending), within, [])
-        return cls(scopes, within, keys if len(scopes) > 1 else [])
+        has_several = len(scopes) > 1 or (query.by_device and bound.classes is not None)
+        return cls(scopes, within, keys if has_several else [])
 
     @property
     def needs_sort(self) -> bool:

@@ -21,6 +21,7 @@ from iotdb_cluster.query.operators.evaluate import Output
 from iotdb_cluster.query.plan.pushdown import push_down
 from iotdb_cluster.query.predicates import Predicate, tested_positions
 from iotdb_cluster.query.remote.condition_bytes import MAX_DEPTH
+from iotdb_cluster.query.scan.device_classes import DeviceClasses
 from iotdb_cluster.query.scan.series_runs import SeriesRun, runs_of
 from iotdb_cluster.query.selection import KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
@@ -113,7 +114,17 @@ class Scope:
 
     @cached_property
     def stored(self) -> AggregatePlan | None:
-        """The aggregates, if they can be computed where the points are stored."""
+        """The aggregates, if they can be computed where the points are stored, series by series."""
+        plan = self.standard_calls
+        pushed, residual = self.pushed
+        if plan is None or residual is not None:
+            return None
+        # A condition on values needs rows. One pass over them serves all series.
+        return None if len(plan.wanted) > 1 and tested_positions(pushed) else plan
+
+    @cached_property
+    def standard_calls(self) -> AggregatePlan | None:
+        """The aggregates, if all of them follow from partial aggregates of plain series."""
         places = {series.path: place for place, series in enumerate(self.series)}
         calls: list[StoredCall] = []
         for call in self.aggregates:
@@ -126,10 +137,7 @@ class Scope:
                 return None
             function, data_type = Function(call.name), self.series[positions[0]].data_type
             calls.append(StoredCall(function, positions, must_be_exact(function, data_type, self.rules)))
-        plan, (pushed, residual) = AggregatePlan(self.series, calls), self.pushed
-        # A condition on values needs rows. One pass over them serves all series.
-        needs_rows = residual is not None or (len(plan.wanted) > 1 and tested_positions(pushed))
-        return plan if calls and not needs_rows else None
+        return AggregatePlan(self.series, calls) if calls else None
 
     @cached_property
     def weighted(self) -> Mapping[int, WeightedCall]:
@@ -170,6 +178,8 @@ class BoundQuery:
     times: Predicate | None = None
     runs: Iterable[Sequence[SeriesRun]] | None = None
     """For SELECT LAST of very many series: all of them, in batches that can be taken once. The scope has a sample."""
+    classes: DeviceClasses | None = None
+    """For aggregates of many devices: the scopes have only the samples of these classes."""
 
     @property
     def series(self) -> list[KnownSeries]:

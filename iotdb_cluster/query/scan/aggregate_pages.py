@@ -2,7 +2,8 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
+from functools import partial, reduce
+from operator import or_
 from typing import NamedTuple
 
 import numpy as np
@@ -10,7 +11,7 @@ import numpy as np
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.frames import ranges
-from iotdb_cluster.columns.runs import Positions, RunStatistics
+from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import Values
 from iotdb_cluster.query.functions.windows import Grid, Windows
 from iotdb_cluster.query.scan.group_tables import Bins, FilledBins, GroupTable
@@ -25,7 +26,6 @@ from iotdb_cluster.timeseries.read.page_reader import (
     fitting_page,
     text_bytes_of,
 )
-from iotdb_cluster.timeseries.read.row_search import RowSearch
 from iotdb_cluster.timeseries.read.scan_columns import cells_of
 from iotdb_cluster.timeseries.read.visible_cells import ROW
 from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction
@@ -39,6 +39,9 @@ _MOST_WINDOWS = 1 << 48
 
 _EMPTY_BINS_PER_ROW = 4
 """With more bins than this for each row, it is faster to find the filled ones first."""
+
+_OF_NEWEST = frozenset({PartialFunction.MAX_TIME, PartialFunction.LAST})
+_OF_OLDEST = frozenset({PartialFunction.MIN_TIME, PartialFunction.FIRST})
 
 
 def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: PageLimits) -> DevicePage:
@@ -81,11 +84,23 @@ class _PageAggregator:
 
     def page(self, limits: PageLimits) -> DevicePage:
         most_bins = max(1, limits.cells // self._row_cells)
-        if self._needs_only_newest and len(self._group_starts) <= most_bins:
-            return self._page_of_newest(limits)
-        parts = self._reader.parts(self._scan.first, self._scan.last)
-        if self._filter is not None:
-            parts = self._filter.candidates(self._reader, parts)
+        functions = set[PartialFunction]().union(*self._functions.values())
+        is_one_page = not self._aggregation.width and len(self._group_starts) <= most_bins
+        if is_one_page and (functions <= _OF_NEWEST or functions <= _OF_OLDEST):
+            page = self._page_of_edge(limits, newest_first=functions <= _OF_NEWEST)
+        else:
+            page = self._page_of_all(limits, most_bins)
+        text_bytes = sum(text_bytes_of(column.values) for column in page.columns.values())
+        if len(page.times) > 1 and text_bytes > limits.text_bytes:
+            raise TextsTooLong(len(page.times) * self._row_cells)
+        return page
+
+    def _parts(self, first: int, last: int, places: Positions | None = None) -> Positions:
+        parts = self._reader.parts(first, last, places=places)
+        return parts if self._filter is None else self._filter.candidates(self._reader, parts)
+
+    def _page_of_all(self, limits: PageLimits, most_bins: int) -> DevicePage:
+        parts = self._parts(self._scan.first, self._scan.last)
         if not len(parts):
             return empty_page(len(self._scan.devices))
         parts, extent = self._first_extent(parts, most_bins, READ_PER_PAGE_CELL * limits.cells)
@@ -100,27 +115,26 @@ class _PageAggregator:
         if rounded := [key for key, table in tables.items() if table.may_have_rounded]:
             tables |= {key: GroupTable(key, self._functions[key], bins, splits_integers=True) for key in rounded}
             fill([tables[key] for key in rounded])
-        page = self._page_of(tables, bins, extent)
-        text_bytes = sum(text_bytes_of(column.values) for column in page.columns.values())
-        if len(page.times) > 1 and text_bytes > limits.text_bytes:
-            raise TextsTooLong(len(page.times) * self._row_cells)
-        return page
+        return self._page_of(tables, bins, extent)
 
-    @property
-    def _needs_only_newest(self) -> bool:
-        """True if the scan asks only which groups have rows, or when they had their last one."""
-        is_about_rows = len(self._functions) == 1 and self._functions[ROW] <= {PartialFunction.MAX_TIME}
-        return is_about_rows and not self._aggregation.width
-
-    def _page_of_newest(self, limits: PageLimits) -> DevicePage:
-        in_request = self._pages.in_request
-        has_row, newest = RowSearch(self._pages, limits, self._scan.first, self._scan.last).newest_times()
-        (devices,) = has_row[in_request].nonzero()
-        times = newest[in_request[devices]]
+    def _page_of_edge(self, limits: PageLimits, *, newest_first: bool) -> DevicePage:
+        """Read from one end of the times on, until each group has a point of each column that its devices have."""
+        columns = self._pages.columns
+        kind_of = columns.kind_of[self._pages.in_request]
+        kinds = [{ROW, *keys} for keys in columns.chosen]
+        is_in_kind = {key: np.array([key in kind for kind in kinds]) for key in self._functions}
         bins = Bins(self._group_of, len(self._group_starts), 1)
-        table = GroupTable(ROW, self._functions[ROW], bins)
-        table.add(devices, np.zeros_like(devices), RunStatistics(devices, np.ones_like(devices), times, times, {}))
-        return self._page_of({ROW: table}, bins, _Extent(len(self._scan.devices), Grid(1)))
+        tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
+        for span in self._reader.spans(self._scan.first, self._scan.last, newest_first=newest_first):
+            lacking = {
+                key: is_in_kind[key][kind_of] & (each.count == 0)[self._group_of] for key, each in tables.items()
+            }
+            unfinished = [tables[key] for key, is_lacking in lacking.items() if is_lacking.any()]
+            if not unfinished:
+                break
+            places = np.flatnonzero(reduce(or_, lacking.values()))
+            self._fill(self._parts(*span, places), Grid(1), limits, unfinished)
+        return self._page_of(tables, bins, _Extent(len(self._scan.devices), Grid(1)))
 
     # ---- what fits into a page
 

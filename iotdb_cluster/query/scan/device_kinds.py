@@ -1,6 +1,6 @@
 """Lists devices with their kinds, and tells cheaply whether such a list is still current."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import cache, partial
 from hashlib import blake2b
 
@@ -66,6 +66,28 @@ async def schema_version(finder: RouteFinder, pattern: str, grants: ReadGrants |
         databases = [(path, state.generation_of(path)) for path in databases_met(state, parse_pattern(wide))]
         facts = databases, groups, versions, state.tag_keys.version, None if grants is None else sorted(grants.places)
         return int.from_bytes(blake2b(repr(facts).encode(), digest_size=_VERSION_BYTES).digest())
+
+    return await finder.retry_while_moving(attempt)
+
+
+async def local_schema_stamp(finder: RouteFinder, patterns: Sequence[str]) -> object | None:
+    """A value that changes with the matches of some patterns, their properties, and their data groups.
+
+    None unless this node has all these groups, because the version that other nodes tell leaves out aliases and tags.
+    """
+    lookup = Lookup(tuple(dict.fromkeys(Pattern.of_statement(pattern).wide for pattern in patterns)))
+
+    async def attempt() -> object | None:
+        await finder.sync_meta()
+        routes = await finder.fresh_routes(lookup)
+        versions = []
+        for group in sorted(routes.slots):
+            member = finder.members.find(group)
+            if member is None:
+                return None
+            versions.append((await _version_of_group(finder, routes, group), member.store.schema_identity))
+        state = routes.state
+        return versions, state.table, state.databases, state.tag_keys.version
 
     return await finder.retry_while_moving(attempt)
 

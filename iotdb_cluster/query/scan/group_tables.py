@@ -15,7 +15,7 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
 _LOW_MASK = (1 << LOW_BITS) - 1
-_PARTIAL_OF = {
+PARTIAL_NAMES = {
     PartialFunction.SUM: "sum",
     PartialFunction.LEAST: "least",
     PartialFunction.GREATEST: "greatest",
@@ -90,7 +90,7 @@ class GroupTable:
         self._bins = bins
         self._min_time = np.full(len(bins) if self.needs_times else 0, GREATEST_TIME)
         self._max_time = np.full(len(self._min_time), LEAST_TIME)
-        names = {_PARTIAL_OF[function] for function in functions if function in _PARTIAL_OF}
+        names = {PARTIAL_NAMES[function] for function in functions if function in PARTIAL_NAMES}
         self._values = {name: blank(len(bins), DataType.DOUBLE if name == "sum" else key[1]) for name in names}
         self._has_exact_sum = not _EXACT_SUM.isdisjoint(functions)
         self._high, self._low = np.zeros((2, len(bins) if self._has_exact_sum else 0), np.int64)
@@ -155,4 +155,4 @@ class GroupTable:
                 return self._high + (self._low >> LOW_BITS)
             case PartialFunction.SUM_LOW:
                 return self._low & _LOW_MASK
-        return self._values[_PARTIAL_OF[function]]
+        return self._values[PARTIAL_NAMES[function]]

@@ -3,17 +3,22 @@
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.query.aggregate.class_aggregator import scan_condition
 from iotdb_cluster.query.answer import Answer, rows_answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.planner import QueryPlanner
+from iotdb_cluster.query.plan.pushdown import push_down
 from iotdb_cluster.query.scan.catalog import CatalogReader
+from iotdb_cluster.query.scan.device_classes import ClassCriteria, find_classes
+from iotdb_cluster.query.scan.device_matches import devices_with_rows
 from iotdb_cluster.query.show import columns
 from iotdb_cluster.query.show.columns import Columns, Row, answer_of
 from iotdb_cluster.query.show.series_rows import SeriesRows
@@ -24,24 +29,28 @@ from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowTarget, TimeFil
 from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import LEAST_TIME
-from iotdb_cluster.types.schema import TAG, TimeseriesSchema
+from iotdb_cluster.types.schema import ALIGNED, TAG, TimeseriesSchema
 from iotdb_cluster.types.ttl_rules import rule_for
 
 T = TypeVar("T")
 
-_ONE_ROW_BYTES = 1 << 30
-"""A page limit that the only row of `_last_times` never reaches."""
+_PAGE_ROWS = 1 << 16
+_PAGE_BYTES = 1 << 24
 
 _WEEK_MS = 604_800_000
 """The length of a time partition in Apache IoTDB. Clients expect this column, but here time is not partitioned."""
 
 _TYPES = {Kind.INTERNAL: "INTERNAL", Kind.DEVICE: "DEVICE", Kind.ALIGNED_DEVICE: "DEVICE", Kind.SERIES: "TIMESERIES"}
-_CURRENT_BELOW = replace(CURRENT, matches_below=True)
-"""For `_last_times`, which needs a row even if no series has a point."""
+_SEARCH_RULES = {
+    below: replace(CURRENT, matches_below=below, in_creation_order=True, shows_aliases=False, path_text=str)
+    for below in (False, True)
+}
+"""For the searches of points, by `matches_below`. They give stored paths, and accept patterns without series."""
 
 
 class SchemaListing:
@@ -220,6 +229,10 @@ class SchemaListing:
     async def _devices(self, take: Callable[[Iterable[Listed]], T]) -> T:
         wanted, active = self._statement.filter, None
         if isinstance(wanted, TimeFilter):
+            times, is_whole = push_down(wanted.condition, {}, CURRENT)
+            within = scan_condition(times, ()) if is_whole else None
+            if within and not within.values and supports(self._node.cluster.state.format, Feature.SCAN_CLAUSES):
+                return take(await self._devices_between(within.first, within.last))
             active = {split_series(path)[0] for path in await self._last_times(f"{self._pattern}.*", wanted.condition)}
 
         def fits(device: Listed) -> bool:
@@ -228,6 +241,16 @@ class SchemaListing:
             return active is None or device.path in active
 
         return await self._listed(self._listing(Kind.DEVICE, 0), lambda rows: take(filter(fits, rows)))
+
+    async def _devices_between(self, first: int, last: int) -> list[Listed]:
+        """The matching devices that have a point in a range of times, in the order of their listing."""
+        finder, pattern = self._catalog.finder, f"{self._pattern}.*"
+        classes = await find_classes(finder, ClassCriteria((pattern,), _SEARCH_RULES[self._rules.matches_below]))
+        active = classes.matches[pattern].of_devices(await devices_with_rows(finder, classes.devices, first, last))
+        is_aligned = [any((ALIGNED, "true") in each.props for each in run) for run in active.runs]
+        aligned = {device for device, run in zip(active.devices, active.run_of, strict=True) if is_aligned[run]}
+        seen = filter(self._sees, dict.fromkeys(active.devices))
+        return [Listed(0, device, Kind.ALIGNED_DEVICE if device in aligned else Kind.DEVICE) for device in seen]
 
     def _device_row(self, found: Listed) -> Row:
         device, aligned = found.path, found.kind is Kind.ALIGNED_DEVICE
@@ -241,16 +264,26 @@ class SchemaListing:
 
     async def _last_times(self, pattern: str, condition: Expression | None = None) -> dict[str, int]:
         """The time of the last point of each matching series, or of the last one at the times of a condition."""
-        planner = QueryPlanner(self._node, self._context, _CURRENT_BELOW if self._rules.matches_below else CURRENT)
-        last = Call("max_time", (Path(pattern.partition(".")[2] or ANY_NODES),), written="max_time")
+        planner = QueryPlanner(self._node, self._context, _SEARCH_RULES[self._rules.matches_below])
+        path = Path(pattern.partition(".")[2] or ANY_NODES)
+        if condition is not None and not push_down(condition, {}, CURRENT)[1]:
+            return await self._max_times(planner, path, condition)
+        bound = await planner.bound(Query((Item(path),), (ROOT,), where=condition, last=True))
+        times: dict[str, int] = {}
+        with closing(planner.answer(bound)) as answer:
+            while len(rows := await answer.pages[0].page(_PAGE_ROWS, _PAGE_BYTES)):
+                paths = [each.decode("utf-8", "surrogateescape") for each in rows.columns[0].values]
+                times.update(zip(paths, rows.times.tolist(), strict=True))
+        return times
+
+    async def _max_times(self, planner: QueryPlanner, path: Path, condition: Expression) -> dict[str, int]:
+        """`_last_times` for a condition that SELECT LAST refuses, such as `time % 2 = 0`. It reads all points."""
+        last = Call("max_time", (path,), written="max_time")
         bound = await planner.bound(Query((Item(last),), (ROOT,), where=condition))
         if not bound.scopes:
             return {}
-        answer = planner.answer(bound)
-        try:
-            row = await answer.pages[0].page(1, _ONE_ROW_BYTES)
-        finally:
-            answer.close()
+        with closing(planner.answer(bound)) as answer:
+            row = await answer.pages[0].page(1, _PAGE_BYTES)
         (scope,) = bound.scopes
         return {
             series.path: int(column.values[0])

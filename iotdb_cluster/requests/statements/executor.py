@@ -203,10 +203,13 @@ class Statements:
         hides = rules.hides_unreadable and not permissions.is_unlimited
         # A refusal names a series, so series that the user may not see are left out in every dialect.
         found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible((READ_TIMESERIES, *SHOW_SCHEMA))
-        if rules.hides_unreadable:
-            bound = await planner.bound(query, found)
-        else:
-            bound = await planner.bound(query, found, partial(permissions.require, READ_TIMESERIES))
+        bound = await planner.bound(
+            query,
+            found,
+            (lambda paths: None) if rules.hides_unreadable else partial(permissions.require, READ_TIMESERIES),
+            grants=None if permissions.is_unlimited else frozenset(permissions.places(READ_TIMESERIES)),
+            needs_all_series=isinstance(statement, ExplainQuery) or bool(query.into),
+        )
         series = (known for scope in bound.scopes for known in scope.series)
         differences += DialectComparison(self._node, session).of_series(query, series)
         if isinstance(statement, ExplainQuery):

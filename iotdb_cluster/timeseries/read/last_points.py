@@ -9,7 +9,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.columns.frames import Column, Mask, ranges
-from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics
+from iotdb_cluster.columns.runs import Positions, Runs, RunStatistics, equal_numbers
 from iotdb_cluster.columns.values import TIME, Values, blank
 from iotdb_cluster.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, Chunk, FileSource
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
@@ -126,7 +126,7 @@ class LastPointSearch:
         has_statistics = is_whole & (file is not None and file.has_statistics(parts[:, END] - parts[:, BEGIN]))
         all_rows_count = self.row_rule is not None and self.row_rule.are_all
         to_decode: dict[ColumnKey, _Wanted] = {}
-        for number, own in _equal_numbers(points.series.key_of[wanted]):
+        for number, own in equal_numbers(points.series.key_of[wanted]):
             key, series, places = points.series.keys[number], wanted[own], part_of[own]
             if key == ROW and all_rows_count and is_whole[places].all():
                 self._keep_later(series, parts[places, LAST], np.ones(len(series), np.bool_), key[1])
@@ -174,10 +174,3 @@ class LastPointSearch:
         points.is_found[later] = True
         points.times[later] = times[is_later]
         points.values[data_type][later] = values[is_later]
-
-
-def _equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:
-    """Each different number, with the ascending positions at which it occurs."""
-    order = np.argsort(numbers, kind="stable")
-    different, begins = np.unique(numbers[order], return_index=True)
-    return zip(different.tolist(), np.split(order, begins[1:]), strict=False)

@@ -37,6 +37,7 @@ def port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[CurrentSess
         ("time = 5", ["crane.load", "crane.note"]),
         ("time > 5", ["crane.note"]),
         ("time < 2 OR time = 3", ["crane.load", "gate.open"]),
+        ("time % 4 = 3", ["gate.open"]),
         ("time BETWEEN 6 AND 8", []),
         ("timestamp >= 1", ["crane.load", "crane.note", "gate.open"]),
     ],

@@ -9,13 +9,15 @@ from iotdb_cluster.columns import runs
 from iotdb_cluster.query import result_bytes
 from iotdb_cluster.query.aggregate import local_aggregator
 from iotdb_cluster.query.functions import windows
-from iotdb_cluster.query.plan import by_device, planner
+from iotdb_cluster.query.plan import by_device, class_binder, planner
 from iotdb_cluster.query.scan import devices, row_scan, series_runs
 
 THRESHOLDS = (
     (local_aggregator, "MANY"),
     (by_device, "MANY_DEVICES"),
     (by_device, "MANY_ROWS"),
+    (class_binder, "MANY_MATCHES"),
+    (class_binder, "DEVICES_PER_CLASS"),
     (planner, "MANY_SERIES"),
     (series_runs, "FEW_SERIES"),
     (series_runs, "BATCH_SERIES"),

@@ -1,0 +1,188 @@
+"""A statement that is bound to samples of its devices has the answer that it has with all its series.
+
+`tests/random_sql` compares the latter with the oracle. Its databases are too small for classes.
+"""
+
+import math
+from contextlib import ExitStack
+from random import Random
+
+import numpy as np
+import pytest
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.query.plan import class_binder, device_aggregates
+from iotdb_cluster.query.plan.binder import Binder
+from iotdb_cluster.query.plan.class_binder import ClassBinder
+from iotdb_cluster.query.scan import devices as device_scans
+from tests.nodes.asking import rows
+
+HOUR = 3_600_000
+START = 1_711_670_400_000
+"""Two days before the clocks change in Berlin, and three days before April."""
+TIMES = [START + 5 * HOUR * number for number in range(20)]
+KINDS = ("ab", "ab", "ba", "abc", "b", "ca")
+VALUES = {"a": range(-3, 9), "b": (-1.5, 0.25, 2.0, 7.5, 8.0, math.nan), "c": ("x", "y", "")}
+FUNCTIONS = ("count", "min_time", "max_time", "first_value", "last_value")
+OF_NUMBERS = (*FUNCTIONS, "sum", "avg", "min_value", "max_value", "extreme")
+CONDITIONS = ("a > 2", "b >= 2 OR a = 0", "b > 0 AND c != 'x'", "NOT b < 1", "a IN (1, 2, 3)", "a + b > 1")
+PASSWORD = "viewer-secret"
+
+
+def write_fleet(session, db, random):
+    """Devices of a few kinds, with late points, deletions, later series, aliases, tags, and one below another."""
+    session.execute(f"CREATE DATABASE {db}" + random.choice(["", " WITH DATA_REGION_GROUP_NUM=3"]))
+    session.tag_keys(f"{db}.m", ["hall", "id"])
+    devices = [f"{db}.m.h{random.randrange(4)}.d{number}" for number in random.sample(range(99), 36)]
+    devices += [f"{db}.m.h1.`x.y`", *random.choice([[], [f"{db}.m.h0", f"{devices[0]}.inner"]])]
+    kinds = {device: random.choice(KINDS) for device in devices}
+    for times, share in ((TIMES[:6], 1), (TIMES[4:], 0.5), (TIMES, 0.2)):
+        session.execute("FLUSH")
+        for device in random.sample(devices, int(share * len(devices))):
+            names = list(kinds[device] if random.random() < 0.8 else random.choice("abc"))
+            own = [(time, [random.choice(VALUES[name]) for name in names]) for time in random.sample(times, 4)]
+            session.insert_rows([(device, time, names, values) for time, values in own])
+    session.execute(f"DELETE FROM {db}.m.h2.*.a WHERE time < {TIMES[9]}")
+    session.execute(f"DELETE FROM {db}.m.h3.** WHERE time > {TIMES[2]}")
+    session.execute(f"CREATE TIMESERIES {db}.m.h2.odd.z(a) INT64 TAGS(hall=own)")
+    session.execute(f"INSERT INTO {db}.m.h2.odd(time, z) VALUES ({TIMES[9]}, 5)")
+    session.execute(f"CREATE USER viewer_{db[5:]} '{PASSWORD}'")
+    session.execute(f"GRANT READ_DATA ON {db}.m.h1.**, {devices[1]}.b, {devices[2]}.a TO USER viewer_{db[5:]}")
+
+
+def random_statement(random, db):
+    def sometimes(share, *choices):
+        return random.choice(choices) if random.random() < share else ""
+
+    form = random.choice(["rows", "device", "device", "device", "level", "level", "tags"])
+    by_device = form in ("rows", "device")
+    names = random.sample(["a", "b", "c", "*"], random.randint(1, 2))
+    items = [f"{random.choice(OF_NUMBERS if name in 'ab' else FUNCTIONS)}({name})" for name in names]
+    items = names if form == "rows" else items
+    items.append(sometimes(0.2, "a * 2" if form == "rows" else "sum(a) + count(b)"))
+    sources = random.choice([f"{db}.**", f"{db}.m.*.*", f"{db}.m.*.*", f"{db}.m.h1.*", f"{db}.m.h2.*, {db}.m.*.d1*"])
+    times = sometimes(0.6, f"time >= {TIMES[8]}", f"time < {TIMES[3]}", "time < 5", f"time != {TIMES[5]}")
+    where = " AND ".join(f"({each})" for each in (times, sometimes(0.3 if by_device else 0.05, *CONDITIONS)) if each)
+    lengths = random.choice(["7h", "1d", "1d", "1mo", "30h", "5h, 10h"])
+    windows = (f"([{START + HOUR}, {TIMES[-2]}), {lengths})", f"(({START}, {TIMES[-1]}], {lengths})")
+    merged = {"level": f"LEVEL = {random.choice(['1', '3', '2, 3', '4'])}", "tags": "TAGS(hall)"}.get(form)
+    groups = ", ".join(filter(None, [sometimes(0.6 * (form != "rows"), *windows), merged]))
+    by_value = "a DESC" if form == "rows" else "max_value(a) DESC"
+    words = [
+        f"SELECT {', '.join(filter(None, items))} FROM {sources}",
+        where and f"WHERE {where}",
+        groups and f"GROUP BY {groups}",
+        sometimes(0.2 * (form in ("device", "level")), "HAVING count(a) > 1"),
+        sometimes(
+            0.4 * by_device, *[f"ORDER BY {key}" for key in ("TIME", "DEVICE DESC", "DEVICE, TIME DESC", by_value)]
+        ),
+        sometimes(0.2, "FILL(PREVIOUS)", "FILL(LINEAR)"),
+        sometimes(0.3 * (form != "tags"), "LIMIT 7", "LIMIT 20 OFFSET 9", "SLIMIT 1"),
+        "ALIGN BY DEVICE" * by_device,
+    ]
+    return " ".join(filter(None, words))
+
+
+def outcome(session, statement):
+    try:
+        with session.query(statement) as result:
+            return [result.columns, *[repr(tuple(row)) for row in result]]
+    except RequestError as error:
+        return error.message
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16))])
+def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch):
+    random, db = Random(seed), new_name()
+    monkeypatch.setattr(class_binder, "MANY_MATCHES", 1)
+    monkeypatch.setattr(class_binder, "DEVICES_PER_CLASS", 1)
+    if seed % 2:
+        monkeypatch.setattr(device_aggregates, "BATCH_CELLS", 300)
+        monkeypatch.setattr(device_scans, "PAGE_CELLS", 150)
+    bound, sampled = ClassBinder.bound, []
+
+    async def noting_samples(*arguments):
+        sampled.append(await bound(*arguments))
+        return sampled[-1]
+
+    async def without_samples(*arguments):
+        return None
+
+    with ExitStack() as stack:
+        sessions = [
+            stack.enter_context(Session([node.client_address], dialect=dialect, time_zone="Europe/Berlin"))
+            for node in trio
+            for dialect in ("current", "2020")
+        ]
+        write_fleet(sessions[0], db, random)
+        for dialect in ("current", "current", "2020"):
+            viewer = Session([trio[0].client_address], f"viewer_{db[5:]}", PASSWORD, dialect=dialect)
+            sessions.append(stack.enter_context(viewer))
+        for _ in range(100):
+            session, statement = random.choice(sessions), random_statement(random, db)
+            monkeypatch.setattr(ClassBinder, "bound", without_samples)
+            expected = outcome(session, statement)
+            monkeypatch.setattr(ClassBinder, "bound", noting_samples)
+            assert expected == outcome(session, statement), (sessions.index(session), statement)
+    assert sum(each is not None for each in sampled) >= 30
+
+
+@pytest.fixture
+def line(node, new_name):
+    """A session, and a database with 200 devices. Only the first three have a point after the time 1."""
+    db = new_name()
+    with Session([node.client_address], dialect="current") as session:
+        for time, count in ((1, 200), (2, 3)):
+            session.execute("FLUSH")
+            devices = np.array([f"{db}.d{number:03}" for number in range(count)])
+            session.insert_table({"device": devices, "time": np.full(count, time), "a": np.arange(count)})
+        yield session, db
+
+
+@pytest.mark.parametrize(
+    ("statement", "row_count", "series_count"),
+    [
+        ("SELECT a FROM {}.** WHERE time > 1 ALIGN BY DEVICE", 3, 3),
+        ("SELECT avg(a) FROM {}.** GROUP BY ([0, 4), 2ms) ALIGN BY DEVICE", 400, 1),
+        ("SELECT count(a) FROM {}.** WHERE a > 5 ALIGN BY DEVICE", 200, 1),
+        ("SELECT avg(a) FROM {}.** GROUP BY ([0, 4), 2ms), LEVEL = 1", 2, 1),
+        ("SHOW DEVICES {}.** WHERE time > 1", 3, 0),
+    ],
+)
+def test_only_samples_and_devices_with_rows_are_bound(line, statement, row_count, series_count, monkeypatch):
+    session, db = line
+    bind, series = Binder.bind, []
+    monkeypatch.setattr(Binder, "bind", lambda self, found: series.extend(*found.values()) or bind(self, found))
+    assert row_count == len(rows(session, statement.format(db)))
+    assert series_count == len(series)
+
+
+def test_a_repeated_statement_sees_each_change_of_the_schema(line):
+    session, db = line
+    for change, counts in (
+        (f"INSERT INTO {db}.other(time, z) VALUES (1, 1)", {"NULL": 203}),
+        (f"INSERT INTO {db}.new(time, a) VALUES (1, 1)", {"NULL": 204}),
+        (f"ALTER TIMESERIES {db}.other.z UPSERT ALIAS=a", {"NULL": 205}),
+        (f"ALTER TIMESERIES {db}.d001.a ADD TAGS hall=north", {"NULL": 203, "north": 2}),
+        (f"DELETE TIMESERIES {db}.d001.a", {"NULL": 203}),
+    ):
+        session.execute(change)
+        assert counts == dict(rows(session, f"SELECT count(a) FROM {db}.* GROUP BY TAGS(hall)"))
+
+
+def test_a_sum_that_would_round_is_refused_without_blaming_the_sample(line):
+    session, db = line
+    session.execute(f"INSERT INTO {db}.d150(time, a) VALUES (3, {2**53 + 1})")
+    with pytest.raises(RequestError, match=r"sum\(a\): the result is DOUBLE"):
+        rows(session, f"SELECT sum(a) FROM {db}.* ALIGN BY DEVICE")
+
+
+@pytest.mark.parametrize(("value", "type_name"), [("'x'", "TEXT"), ("true", "BOOLEAN")])
+def test_merged_series_of_unlike_types_have_a_count_but_no_first_value(line, value, type_name):
+    session, db = line
+    session.execute(f"INSERT INTO {db}.odd(time, a) VALUES (3, {value})")
+    assert [(204,)] == rows(session, f"SELECT count(a) FROM {db}.* GROUP BY LEVEL = 1")
+    with pytest.raises(RequestError, match=f"merges series of the types .*{type_name}"):
+        rows(session, f"SELECT first_value(a) FROM {db}.* GROUP BY LEVEL = 1")
