@@ -6,6 +6,7 @@ from typing import NamedTuple
 from bench.run import Run
 from bench.workloads import (
     cardinality,
+    churn,
     commands,
     costs,
     everyday,
@@ -66,6 +67,7 @@ WORKLOADS = {
     "series": Workload(cardinality.series),
     "fleet": Workload(fleets.fleet),
     "halls": Workload(fleets.halls),
+    "churn": Workload(churn.churn),
     "polled": Workload(fleets.polled, (3,), release_nodes=3),
     "databases": Workload(cardinality.databases),
     "overload": Workload(overload.overload),
