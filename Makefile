@@ -11,6 +11,7 @@
 #   make interop [LONG=1]            official clients of Apache IoTDB and InfluxDB
 #   make test-thrift                 the example programs for the Thrift interface, in all their languages
 #   make test-power-cuts             power cuts on real processes; needs strace
+#   make test-years                  five compressed years, and full disks, on small file systems; needs root
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
 #   make bench, bench-queries, bench-history, bench-moves, bench-peers   rewrite parts of docs/performance.md
@@ -44,7 +45,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 .DELETE_ON_ERROR:
 .PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
-  test-searches test-shuffled coverage bench bench-queries bench-history bench-moves bench-peers clean
+  test-years test-searches test-shuffled coverage bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -174,8 +175,13 @@ VERSIONS := tests/project/test_dependencies.py
 test-versions: $(VENV)/.has-test
 	$(PYTEST) -m long $(VERSIONS)
 
+YEARS := tests/years tests/process/test_full_disk.py
+
+test-years: $(VENV)/.has-test
+	$(PYTEST) -m "process and long" $(YEARS) $(PARALLEL) -rP --durations=10
+
 # The long tests in these places have targets of their own.
-OWN_TARGETS := tests/package tests/upgrade tests/power_cuts $(VERSIONS)
+OWN_TARGETS := tests/package tests/upgrade tests/power_cuts $(YEARS) $(VERSIONS)
 
 test-process: $(VENV)/.has-$(if $(LONG),analysts,test)
 	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),$(OWN_TARGETS:%=--ignore=%)) $(PARALLEL) --durations=10

@@ -8,7 +8,7 @@ from iotdb_cluster.client.admin.health import space_checks
 from iotdb_cluster.types.disk import Wait, WaitingSpace, summed_by_wait
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.sizes import MIB
-from tests.client.test_problems import healthy
+from tests.client.reports import healthy
 
 
 def message_for(*spaces):

@@ -1,11 +1,8 @@
 """Nodes on small ext4 file systems, which another program fills to the last byte. Mounting them needs root."""
 
-import errno
-import os
 import shutil
 import subprocess
 import time
-from contextlib import ExitStack
 
 import numpy as np
 import psycopg
@@ -13,12 +10,12 @@ import pyarrow as pa
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.sizes import MIB
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
+from tests.process.small_disks import fill, running_on_small_disks
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -29,34 +26,12 @@ ROWS_A_DAY = 10_000
 DEVICES = ("a", "b")
 
 
-def fill(directory):
-    """Take all free space, also what ext4 gives back only when it has placed the earlier writes."""
-    with open(directory / "other", "ab", buffering=0) as file:
-        for size in (MIB, 4096, 4096):
-            with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
-                while True:
-                    file.write(bytes(size))
-            os.fsync(file.fileno())
-
-
 @pytest.fixture(params=[1, 3], ids=["one node", "three nodes"])
 def plant(request, tmp_path):
     """A cluster with 96 MB of random values in files of 8 MB, and the first timestamp."""
     settings = {"disk_reserve_mb": RESERVE_MB, "segment_max_mb": 4, "log_keep_mb": 2, "memtable_limit_mb": 16}
     cluster = LocalCluster.open(tmp_path / "cluster", node_count=request.param, settings=settings, with_gateways=True)
-    with ExitStack() as stack:
-        for node in cluster.nodes:
-            image = tmp_path / f"{node.name}.img"
-            node.directory.mkdir(exist_ok=True)
-            make = ["mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-d", node.directory, image, "256M"]
-            subprocess.run(make, check=True)
-            stack.callback(image.unlink)
-            subprocess.run(["mount", "-o", "loop", image, node.directory], check=True)
-            stack.callback(subprocess.run, ["umount", "--lazy", node.directory], check=True)
-        stack.callback(cluster.stop)
-        cluster.start()
-        cluster.wait_until_ready()
-        note_cluster(cluster.directory)
+    with running_on_small_disks(cluster):
         yield cluster, load(cluster)
 
 
