@@ -31,7 +31,7 @@ from iotdb_cluster.tls import Certificates
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.paths import check_database, stored_path
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, PipeRefused, check_pipe_name
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.wording import counted, plural
 
 log = structlog.get_logger()
 
@@ -196,7 +196,8 @@ def _shortfalls(sender: PipeSender) -> Iterator[str]:
 
 def _tell_saved(saved: SavedValues) -> None:
     if saved.point_count:
-        say(f"saved {counted(saved.point_count, 'value')} of the centre in {saved.directory}, which import reads")
+        values = plural(saved.point_count, "value")
+        say(f"saved {saved.point_count:,} {values} of the centre in {saved.directory}, which import reads")
     if saved.series_count:
         say(f"saved the centre's labels of {saved.series_count:,} series in {saved.directory / LABELS_FILE}")
 
@@ -219,7 +220,8 @@ def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
     for sentence in verdict.differences[:_DIFFERENCES_SHOWN]:
         say(sentence)
     if verdict.skipped_points:
-        say(f"skipped {counted(verdict.skipped_points, 'point')} of the edge: older than the TTL of the centre")
+        skipped = verdict.skipped_points
+        say(f"skipped {skipped:,} {plural(skipped, 'point')} of the edge: older than the TTL of the centre")
     if verdict.differences:
         shown = f", of which {_DIFFERENCES_SHOWN} are shown" if len(verdict.differences) > _DIFFERENCES_SHOWN else ""
         count = counted(len(verdict.differences), "difference")
@@ -231,7 +233,7 @@ def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
 def _proof_text(verdict: Verdict, *, with_surplus: bool) -> str:
     text = f"the centre has all {verdict.points:,} points of the edge"
     if verdict.skipped_points:
-        text = f"the centre has the {counted(verdict.points, 'compared point')} of the edge"
+        text = f"the centre has the {verdict.points:,} compared {plural(verdict.points, 'point')} of the edge"
     if not with_surplus:
         return text
     if verdict.expired_until is None:

@@ -220,6 +220,8 @@ class Copier:
                 self._add_losses(outcome, LossCause.VALUES_KEPT, conflicts)
                 kept = kept.with_ranges(conflicts)
                 centre_only = joined([*centre_only, *surplus, *(times for _, times in conflicts)])
+        if outcome.losses:
+            self._may_grow = False  # Conflicts are read from the centre, which takes as long as sending them.
         self._conflicts.after_comparison(outcome.done, kept)
         return centre_only
 

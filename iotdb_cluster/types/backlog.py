@@ -81,10 +81,15 @@ def joined(spans: Iterable[Span]) -> tuple[Span, ...]:
         if found and found[-1].deleted == span.deleted and span.first <= found[-1].last + 1:
             span = _hull(found.pop(), span)
         found.append(span)
+    if len(found) <= SPANS_MAX:
+        return tuple(found)
+    distances = [_distance(one, other) for one, other in pairwise(found)]
     while len(found) > SPANS_MAX:
-        distances = [_distance(one, other) for one, other in pairwise(found)]
         at = distances.index(min(distances))
         found[at : at + 2] = [_hull(found[at], found[at + 1])]
+        # Only the distances to the two neighbours of the new span have changed.
+        low = max(0, at - 1)
+        distances[low : at + 2] = [_distance(one, other) for one, other in pairwise(found[low : at + 2])]
     return tuple(found)
 
 

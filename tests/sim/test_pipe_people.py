@@ -51,6 +51,7 @@ class People:
         # No wrong clock moves the border of the TTL across one of these times.
         self.recent_times = [self.main.start + 100 * number for number in range(4)]
         self.old_times = [time - 2 * TTL_MS for time in self.recent_times]
+        self.true_offsets_ms = {site: site.nodes[0].clock.wall_offset_ms for site in (self.main, self.standby)}
         self.newest = 0.5
         self.deleted_until = {}
         """For each point, the newest value at the time of its last DELETE."""
@@ -122,7 +123,9 @@ class People:
 
     def change_clock(self, site):
         """A step of a day also starts the daily comparison."""
-        site.nodes[0].clock.wall_offset_ms = self.random.choice([-DAY_MS, 0, DAY_MS, 2 * DAY_MS])
+        site.nodes[0].clock.wall_offset_ms = self.true_offsets_ms[site] + self.random.choice(
+            [-DAY_MS, 0, DAY_MS, 2 * DAY_MS]
+        )
         self.sites.sleep(31)
 
     # -- the recipes of docs/pipes.md ----------------------------------------------------------------------------------

@@ -11,7 +11,7 @@ from iotdb_cluster.metagroup.losses import LossCause
 from iotdb_cluster.metagroup.pipe_steps import Resync
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.pipe import agenda, schemas, sender, sweep
-from iotdb_cluster.pipe.comparison import Comparison
+from iotdb_cluster.pipe.comparison import Comparison, Difference
 from iotdb_cluster.pipe.conflicts import Conflicts
 from iotdb_cluster.pipe.copier import Copier
 from iotdb_cluster.pipe.lease import PipeLease
@@ -355,6 +355,7 @@ STORIES = [
         planting(
             (Comparison, "_compared_times", lambda self, piece: piece.span[:2]),
             (Comparison, "_wanted", lambda self, found: list(found)),
+            (Difference, "outside", lambda self, times: [self]),
         ),
     ),
     (an_edge_is_replaced, planting((Conflicts, "protected_within", lambda self, key, times: []))),
