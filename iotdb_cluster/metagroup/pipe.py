@@ -249,7 +249,9 @@ class PipeView(NamedTuple):
     incoming: IncomingPipe | None
     """The pipe that writes to this database, whatever its name is."""
     stores_notes: bool = False
-    """True if the side has the outgoing pipe, and `Feature.PIPE_NOTES`."""
+    """True if the side has `Feature.PIPE_NOTES`."""
+    is_former_target: bool = False
+    """True if the pipe that wrote to this database was dropped. Only a side with notes knows that."""
 
     def encode(self) -> bytes:
         """The part that senders of every release read."""
@@ -267,15 +269,17 @@ class PipeView(NamedTuple):
 
     def encode_notes(self) -> bytes | None:
         """The part that format 7 adds. A sender of release 0.5.0 ignores it."""
-        if self.outgoing is None or not self.stores_notes:
+        if not self.stores_notes:
             return None
-        return self.outgoing.notes.encode() + each(self.outgoing.losses, Loss.encode)
+        pipe = self.outgoing
+        of_pipe = b"" if pipe is None else pipe.notes.encode() + each(pipe.losses, Loss.encode)
+        return of_pipe + bytes((self.is_former_target,))
 
     def with_notes(self, reader: PayloadReader) -> "PipeView":
-        if self.outgoing is None:
-            raise MalformedInput(f"{reader.what} belong to no pipe")
-        outgoing = self.outgoing._replace(notes=PipeNotes.read(reader), losses=read_losses(reader))
-        return self._replace(outgoing=outgoing, stores_notes=True)
+        pipe = self.outgoing
+        if pipe is not None:
+            pipe = pipe._replace(notes=PipeNotes.read(reader), losses=read_losses(reader))
+        return self._replace(outgoing=pipe, stores_notes=True, is_former_target=reader.boolean())
 
 
 def _in_format_6(pipe: Pipe) -> Pipe:

@@ -23,7 +23,7 @@ from iotdb_cluster.metagroup.pipe_steps import (
     Resync,
     StepId,
 )
-from iotdb_cluster.payloads.reader import PayloadReader, each
+from iotdb_cluster.payloads.reader import PayloadReader, each, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -41,6 +41,8 @@ class Pipes:
     incoming: tuple[IncomingPipe, ...] = ()
     dropped_sources: tuple[Loss, ...] = ()
     """A loss for each outgoing pipe that has ended with its database. It stays until a person has dealt with it."""
+    former_targets: frozenset[str] = frozenset()
+    """The databases whose incoming pipe was dropped, as at a failover. This tells them from restored ones."""
 
     def __len__(self) -> int:
         return len(self.outgoing) + len(self.incoming)
@@ -69,7 +71,7 @@ class Pipes:
 
     # -- PIPE entries --------------------------------------------------------------------------------------------------
 
-    def after(self, step: PipeStep) -> "Pipes":
+    def after(self, step: PipeStep, *, keeps_notes: bool = False) -> "Pipes":
         """Raises `PipeRefused`, or `ChangeRunning` if the sender should look again."""
         match step:
             case PipeOpened():
@@ -81,9 +83,7 @@ class Pipes:
             case PipeAccepted():
                 return self._after_checkpoint(step)
             case PipeDropped(name):
-                outgoing = tuple(pipe for pipe in self.outgoing if pipe.name != name)
-                incoming = tuple(pipe for pipe in self.incoming if pipe.name != name)
-                return replace(self, outgoing=outgoing, incoming=incoming)._without_dropped_source(name)
+                return self._after_drop(name, keeps_notes=keeps_notes)
             case PipeLossesCleared(name) if self.dropped_source_of(name):
                 return self._without_dropped_source(name)
             case PipeLossesCleared(name):
@@ -115,6 +115,15 @@ class Pipes:
             options=step.options, user=step.user, lease_id=step.lease_id, stepped_at_ms=step.at_ms, changes=changes
         )
 
+    def _after_drop(self, name: str, *, keeps_notes: bool) -> "Pipes":
+        targets = {pipe.target.path for pipe in self.incoming if pipe.name == name and keeps_notes}
+        return replace(
+            self._without_dropped_source(name),
+            outgoing=tuple(pipe for pipe in self.outgoing if pipe.name != name),
+            incoming=tuple(pipe for pipe in self.incoming if pipe.name != name),
+            former_targets=self.former_targets | targets,
+        )
+
     def _expecting(self, step_id: StepId) -> Pipe:
         pipe = self.named(step_id.name)
         if step_id != (pipe.name, pipe.lease_id, pipe.changes.round):
@@ -139,7 +148,8 @@ class Pipes:
         if len(others) >= INCOMING_MAX:
             raise PipeRefused(f"the centre has {INCOMING_MAX} pipes, which is the limit: DROP PIPE removes one")
         new = new._replace(created_ms=new.at_ms if old is None else old.created_ms)
-        return replace(self, incoming=tuple(sorted([*others, new], key=lambda pipe: pipe.name)))
+        incoming = tuple(sorted([*others, new], key=lambda pipe: pipe.name))
+        return replace(self, incoming=incoming, former_targets=self.former_targets - {target.path})
 
     # -- other entries -------------------------------------------------------------------------------------------------
 
@@ -163,14 +173,15 @@ class Pipes:
             changed.append(_with_losses(pipe, losses))
         return self._with(changed)
 
-    def without(self, database: str, *, lists_loss: bool) -> "Pipes":
+    def without(self, database: str, *, keeps_notes: bool) -> "Pipes":
         """Forget the pipes from and to a dropped database."""
-        ended = self.readers_of(database) if lists_loss else []
+        ended = self.readers_of(database) if keeps_notes else []
         losses = [Loss(pipe.name, LossCause.SOURCE_DROPPED, database, *ALL_TIMES[:2]) for pipe in ended]
         return Pipes(
             outgoing=tuple(pipe for pipe in self.outgoing if pipe.options.database != database),
             incoming=tuple(pipe for pipe in self.incoming if pipe.target.path != database),
             dropped_sources=(*self.dropped_sources, *losses)[-OUTGOING_MAX:],
+            former_targets=self.former_targets - {database},
         )
 
     def _without_dropped_source(self, name: str) -> "Pipes":
@@ -194,16 +205,17 @@ class Pipes:
     def encode_notes(self) -> bytes:
         """The section of format 7, which follows that of format 6. Empty if there is nothing to store."""
         notes = [pipe.notes for pipe in self.outgoing]
-        if not self.dropped_sources and all(of_pipe == PipeNotes() for of_pipe in notes):
+        if not (self.dropped_sources or self.former_targets) and all(of_pipe == PipeNotes() for of_pipe in notes):
             return b""
-        return each(notes, PipeNotes.encode) + each(self.dropped_sources, Loss.encode)
+        ended = each(self.dropped_sources, Loss.encode) + each(sorted(self.former_targets), text)
+        return each(notes, PipeNotes.encode) + ended
 
     def with_notes(self, reader: PayloadReader) -> "Pipes":
         notes = reader.each(lambda: PipeNotes.read(reader), 3)
         if len(notes) != len(self.outgoing):
             raise MalformedInput(f"{reader.what}: {len(notes)} notes for {len(self.outgoing)} pipes")
         outgoing = tuple(pipe._replace(notes=of_pipe) for pipe, of_pipe in zip(self.outgoing, notes, strict=True))
-        return Pipes(outgoing, self.incoming, read_losses(reader))
+        return Pipes(outgoing, self.incoming, read_losses(reader), frozenset(reader.each(reader.text, 4)))
 
 
 def _losses_by_expiry(pipe: Pipe, step: ExpiryAllowed, before: Mapping[str, int]) -> list[Loss]:

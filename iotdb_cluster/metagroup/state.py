@@ -382,7 +382,7 @@ class MetaState:
             database = step.options.database if isinstance(step, PipeOpened) else step.pipe.target.path
             if database not in self.databases:
                 raise ChangeRunning(f"the database {database} was dropped meanwhile")
-        return self._with_pipes(self.pipes.after(step))
+        return self._with_pipes(self.pipes.after(step, keeps_notes=supports(self.format, Feature.PIPE_NOTES)))
 
     def _with_pipes(self, pipes: Pipes) -> "MetaState":
         """A pipe that is gone takes the jobs of its senders with it. Otherwise these would be missed for ever."""
@@ -529,7 +529,7 @@ class MetaState:
     def without_database(self, path: str) -> "MetaState":
         """Remove a database or an unfinished restore, with all that belongs to it."""
         return replace(
-            self._with_pipes(self.pipes.without(path, lists_loss=supports(self.format, Feature.PIPE_NOTES))),
+            self._with_pipes(self.pipes.without(path, keeps_notes=supports(self.format, Feature.PIPE_NOTES))),
             databases=tuple(each for each in self.databases if each != path),
             generations=self.generations.without(path),
             ttls=self.ttls.without(path),

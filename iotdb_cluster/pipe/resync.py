@@ -16,6 +16,12 @@ def has_gone_back(pipe: Pipe, centre: PipeView) -> bool:
     return is_older or pipe.link.target_id != centre.database.id
 
 
+def highest_checkpoint(pipe: Pipe, centre: PipeView) -> int:
+    """The numbers of a target only rise. Otherwise an old copy of the edge would take the centre for the older side."""
+    at_edge = pipe.link.checkpoint if pipe.link.target_id == centre.database.id else 0
+    return at_edge if centre.incoming is None else max(at_edge, centre.incoming.checkpoint)
+
+
 def _is_new(pipe: Pipe) -> bool:
     """True until the pipe has been linked to its target. Only from then on does it own the target."""
     return not pipe.link.target_id or not (pipe.link.checkpoint or pipe.taken_at_ms)
@@ -32,7 +38,8 @@ def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool
     if record is None:
         if _is_new(pipe):
             return Resync.ADOPT
-        if not (is_same_target and link.checkpoint):
+        was_dropped = bool(link.checkpoint) if is_same_target else centre.is_former_target
+        if not was_dropped:
             return Resync.SINCE_CHECKPOINT if is_same_target else Resync.ALL
         reason = f"the pipe {pipe.name} was dropped at the centre, which may have taken over. To go on all the same"
     elif (record.source.id, record.name) != (source.id, pipe.name):
@@ -41,9 +48,11 @@ def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool
             f"{record.address}, and a target has one source. Choose another target with --as. If this edge was "
             "restored, or replaces that one"
         )
-    elif record.source_created_ms != pipe.created_ms or not link.target_id:
-        return Resync.ADOPT  # The pipe was dropped here and is created again, or the edge is an older copy.
-    elif not is_same_target or record.checkpoint < link.checkpoint:
+    elif record.source_created_ms != pipe.created_ms or not is_same_target:
+        # The pipe was dropped here and is created again, or the edge is an older copy. An edge stores the id of a
+        # target before the first checkpoint there, so only an older copy can have missed it.
+        return Resync.ADOPT
+    elif record.checkpoint < link.checkpoint:
         return Resync.ALL
     elif record.checkpoint <= link.checkpoint + 1:
         return Resync.SINCE_CHECKPOINT

@@ -25,7 +25,7 @@ from iotdb_cluster.pipe.copier import Copier
 from iotdb_cluster.pipe.gaps import Gaps
 from iotdb_cluster.pipe.lease import STEP_S, PipeLease
 from iotdb_cluster.pipe.outbox import Counts
-from iotdb_cluster.pipe.resync import has_gone_back, resync_of
+from iotdb_cluster.pipe.resync import has_gone_back, highest_checkpoint, resync_of
 from iotdb_cluster.pipe.saved_values import SavedValues
 from iotdb_cluster.pipe.schema_differences import left_out_text
 from iotdb_cluster.pipe.schemas import SchemaCopy
@@ -182,8 +182,7 @@ class PipeSender:
         if resync is Resync.ADOPT and not self._may_adopt and not self._centre.schema(PipeSchema()).devices:
             resync = Resync.ALL  # An empty target has nothing to protect.
         log.info("pipe_compares_all", name=self._options.name, adopts=resync is Resync.ADOPT)
-        number = 0 if centre.incoming is None else centre.incoming.checkpoint
-        self._lease.link(resync, centre.database.id, number)
+        self._lease.link(resync, centre.database.id, highest_checkpoint(self.pipe, centre))
 
     def _look_at_centre_expiry(self) -> None:
         self._centre.confirm()

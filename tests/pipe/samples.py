@@ -120,6 +120,8 @@ NOTES = PipeNotes(
 )
 _NEWER_LOSS = Loss("ulm", LossCause.TOO_OLD_FOR_CENTRE, "root.plant.press", 45, 46)
 _NOTED = OUTGOING._replace(notes=NOTES, losses=(_LOSS, _NEWER_LOSS))
-NOTED_PIPES = Pipes((_NOTED,), (INCOMING,), (Loss("kiel", LossCause.SOURCE_DROPPED, "root.gone", 47, 48),))
-NOTED_VIEW = VIEW._replace(outgoing=_NOTED, stores_notes=True)
+NOTED_PIPES = Pipes(
+    (_NOTED,), (INCOMING,), (Loss("kiel", LossCause.SOURCE_DROPPED, "root.gone", 47, 48),), frozenset({"root.standby"})
+)
+NOTED_VIEW = VIEW._replace(outgoing=_NOTED, stores_notes=True, is_former_target=True)
 NOTED_STEP = STEPS[1]._replace(losses=(_NEWER_LOSS,), notes=NOTES, withdrawn=(_LOSS,))

@@ -1,5 +1,7 @@
 """A pipe after an accident: it overwrites nothing unasked, mends or lists each gap, and proves what it compared."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from iotdb_cluster.metagroup import pipe as stored_pipe
@@ -167,6 +169,26 @@ def test_a_pipe_does_not_own_another_target(sites):
     sites.centre = Site("root.bonn", seed="other centre")
     sites.centre.put(BAR, [20], 20.5)
     assert [LossCause.VALUES_KEPT] == causes(sites.once())
+
+
+@pytest.mark.parametrize("history", ["restore", "restore and failover", "snapshot"])
+def test_an_old_copy_of_the_edge_is_noticed_although_the_centre_has_once_gone_back(sites, history):
+    old_centre = sites.centre.disks()
+    for _ in range(3):
+        sites.once()
+    old_edge = sites.edge.disks()
+    if history == "snapshot":
+        sites.centre.go_back_to(old_centre)
+    else:
+        sites.centre.restore({})
+    sites.edge.put(BAR, [20], 20.5)
+    sites.once()
+    if history == "restore and failover":
+        sites.centre.sql("DROP PIPE ulm")
+    sites.edge.go_back_to(old_edge)
+    with nullcontext() if history == "restore" else pytest.raises(PipeRefused, match="--adopt"):
+        sites.once()
+    assert 20.5 == sites.centre.content()[BAR, 20]
 
 
 def test_a_pipe_owns_its_restored_centre(any_sites):

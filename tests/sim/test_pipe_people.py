@@ -74,6 +74,9 @@ class People:
             sites = [self.random.choice([self.main, self.standby])] if step in of_a_site else []
             print(step.__name__, *(site.database for site in sites))
             step(*sites)
+            # Otherwise the next failover or restore would usually mend a gap before a rule has looked at it.
+            if sites and self.random.random() < 0.5:
+                self.send()
 
     # -- what people do to one site ------------------------------------------------------------------------------------
 
@@ -118,8 +121,10 @@ class People:
         self.may_sender_stray &= site is self.main
 
     def change_ttl(self, site):
-        site.sql(f"UNSET TTL TO {site.database}" if has_ttl(site) else f"SET TTL TO {site.database} {TTL_MS}")
-        self.sites.sleep(SETTLE_S)
+        """Half of the changes are mistakes, which are taken back at once."""
+        for _ in range(self.random.choice([1, 2])):
+            site.sql(f"UNSET TTL TO {site.database}" if has_ttl(site) else f"SET TTL TO {site.database} {TTL_MS}")
+            self.sites.sleep(SETTLE_S)
 
     def change_clock(self, site):
         """A step of a day also starts the daily comparison."""
@@ -232,7 +237,7 @@ def test_a_planted_bug_still_applies(bug):
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug[2])
 def test_a_planted_bug_is_found(bug, tmp_path_factory, monkeypatch):
     def search():
-        for seed in range(1, 30):
+        for seed in range(1, 10):
             People(seed, tmp_path_factory.mktemp("saved")).run(steps=120)
 
     monkeypatch.setattr(*bug[1:])

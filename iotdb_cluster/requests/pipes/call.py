@@ -63,8 +63,14 @@ class PipeCall:
 
     def view(self, state: MetaState, path: str, name: str) -> PipeView:
         outgoing = next((pipe for pipe in state.pipes.readers_of(path) if pipe.name == name), None)
-        stores_notes = outgoing is not None and supports(state.format, Feature.PIPE_NOTES)
-        return PipeView(database_in(state, path), self.now_ms, outgoing, state.pipes.writer_of(path), stores_notes)
+        return PipeView(
+            database=database_in(state, path),
+            now_ms=self.now_ms,
+            outgoing=outgoing,
+            incoming=state.pipes.writer_of(path),
+            stores_notes=supports(state.format, Feature.PIPE_NOTES),
+            is_former_target=path in state.pipes.former_targets,
+        )
 
 
 def check_namesake(state: MetaState, name: str, source: Database) -> None:
