@@ -183,6 +183,7 @@ class ReplicaController:
 
         self._groups.remove(group)
         self._maker.hooks.readers.drop_group(group)
+        self._maker.hooks.receiver.forget(group)
         # A member that comes back late compares its replica with these, even if the group has ended.
         committed = member.raft.committed_history
         runtime.journal.note_commit(group, committed.commit_index)

@@ -6,9 +6,9 @@ bytes, so a snapshot contains the whole state of the group, and the checksums of
 
 import hashlib
 import threading
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
 
@@ -16,7 +16,15 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.datagroup.room import DiskRoom
-from iotdb_cluster.errors import Busy, DiskNearlyFull, FileDamaged, MalformedInput, OutcomeUnknown, UnknownGroup
+from iotdb_cluster.errors import (
+    Busy,
+    DiskNearlyFull,
+    FileDamaged,
+    MalformedInput,
+    OutcomeUnknown,
+    RequestError,
+    UnknownGroup,
+)
 from iotdb_cluster.partition.slots import slot_of
 from iotdb_cluster.payloads.snapshots import decode_data_snapshot, encode_data_snapshot
 from iotdb_cluster.pending import Pending, backoff_ms
@@ -28,8 +36,9 @@ from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.transfer.offers import Offer, OfferedFiles
 from iotdb_cluster.transfer.pull import PART_SUFFIX, PULL_BYTES, RateLimit, discard_if_damaged, pull_file
-from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node
+from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.report import SnapshotReport
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile
 
@@ -204,6 +213,16 @@ class SnapshotReceiver:
         """Groups whose files are being pulled or removed. Both at once would stop the node."""
         self._tidy: set[GroupId] = set()
         """Groups without pulled files. At a start, no group is known to be one."""
+        self._copies: dict[GroupId, SnapshotReport] = {}
+        """The last attempt of each member that still needs a snapshot."""
+
+    def reports(self) -> dict[NodeId, SnapshotReport]:
+        """For any thread."""
+        return {NodeId(group): copy for group, copy in self._copies.copy().items()}
+
+    def forget(self, group: GroupId) -> None:
+        """The member needs no snapshot any more, or was dropped."""
+        self._copies.pop(group, None)
 
     def is_receiving(self, group: GroupId) -> bool:
         """True while files are pulled into the group's directory, or removed from it."""
@@ -214,6 +233,7 @@ class SnapshotReceiver:
         group = member.group
         if group in self._tidy or not self._reserve(group):
             return
+        self.forget(group)
 
         def discard() -> None:
             for name in member.store.staged():
@@ -255,10 +275,24 @@ class SnapshotReceiver:
             deadline = Deadline.after(self._context.clock, self._context.settings.snapshot_timeout_ms)
             with discarding_damage(self._context, manifest, staged):
                 await installed.within(deadline, OutcomeUnknown("the snapshot was not installed in time"))
+        except RequestError as error:
+            self._note_failure(member.group, manifest, error)
+            raise
         finally:
             self._busy.discard(member.group)
             if image.last_index <= member.raft.commit_index:
                 self.discard_pulled(member)  # the missing entries may have come by the log meanwhile
+
+    def _note_progress(self, group: GroupId, total_bytes: int, copied_bytes: int) -> None:
+        self._copies[group] = SnapshotReport(total_bytes, copied_bytes)
+
+    def _note_failure(self, group: GroupId, manifest: Manifest, error: RequestError) -> None:
+        last = self._copies.get(group) or SnapshotReport(0)
+        lacks_room = isinstance(error, DiskNearlyFull)
+        if lacks_room and not last.lacks_room:
+            log.warning("snapshot_waits_for_room", group=group, reason=error.message)
+        total_bytes = sum(file.size for file in manifest.files)
+        self._copies[group] = replace(last, total_bytes=total_bytes, has_failed=True, lacks_room=lacks_room)
 
     async def _pull(self, member: Member, image: DataSnapshot, manifest: Manifest) -> Mapping[str, str]:
         """Pull the files, but keep those of earlier attempts. Return the path of each by database and name.
@@ -269,10 +303,12 @@ class SnapshotReceiver:
             if other != STAGED_SNAPSHOT:
                 member.store.discard_staged(other)
         directory = member.store.stage_directory(STAGED_SNAPSHOT)
+        total_bytes = sum(file.size for file in manifest.files)
         # After deletions, a snapshot is smaller than the files that it replaces. Then it is the way out of a full disk.
-        frees_space = sum([file.size for file in manifest.files]) < member.store.file_bytes
+        frees_space = total_bytes < member.store.file_bytes
         granted_bytes = member.room.bytes_to_catch_up() if frees_space else 0
-        return await pull_snapshot(self._context, member.group, image, manifest, directory, granted_bytes)
+        on_progress = partial(self._note_progress, member.group, total_bytes)
+        return await pull_snapshot(self._context, member.group, image, manifest, directory, granted_bytes, on_progress)
 
 
 def make_room(context: Context, manifest: Manifest, directory: str, granted_bytes: int = 0) -> None:
@@ -299,7 +335,13 @@ def make_room(context: Context, manifest: Manifest, directory: str, granted_byte
 
 
 async def pull_snapshot(
-    context: Context, group: GroupId, image: DataSnapshot, manifest: Manifest, directory: str, granted_bytes: int = 0
+    context: Context,
+    group: GroupId,
+    image: DataSnapshot,
+    manifest: Manifest,
+    directory: str,
+    granted_bytes: int = 0,
+    on_progress: Callable[[int], None] = lambda copied_bytes: None,
 ) -> Mapping[str, str]:
     """Pull the files that are not in `directory` yet. Return the path of each by database and name."""
     make_room(context, manifest, directory, granted_bytes)
@@ -314,12 +356,16 @@ async def pull_snapshot(
         return await context.peers.read_file(remote.source, group, remote.path, offset, PULL_BYTES, timeout_ms)
 
     staged: dict[str, str] = {}
+    copied_bytes = 0
+    on_progress(copied_bytes)
     for remote in [file for _, slot in image.slots for file in slot.files]:
         directory_path = "/".join(remote.path.split("/")[-2:])
         if directory_path not in expected:
             raise MalformedInput(f"a data snapshot offers {remote.path}, which its manifest does not name")
         staged[directory_path] = path = paths[directory_path]
         await pull_file(context.disk, expected[directory_path], path, limit.applied_to(partial(read, remote)))
+        copied_bytes += expected[directory_path].size
+        on_progress(copied_bytes)
     return staged
 
 

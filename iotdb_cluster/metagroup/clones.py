@@ -19,10 +19,14 @@ async def confirm_caller(context: Context, introductions: Introductions, caller:
     if not introductions.needs_call_back(caller):
         return
     node = caller.node
+    before = introductions.believed(node.identifier)
     try:
         shown = await context.peers.introduce(node.ip, node.meta_port, context.settings.raft_call_timeout_ms)
     except RequestError as error:
-        raise _unconfirmed(introductions, caller, source, error.message) from error
+        meanwhile = introductions.believed(node.identifier)
+        if meanwhile is None or meanwhile is before:
+            raise _unconfirmed(introductions, caller, source, error.message) from error
+        shown = meanwhile  # Another connection has reached the address.
     if shown.node != node:
         raise _unconfirmed(introductions, caller, source, f"{shown.node} responds there")
     if fault := introductions.believe(shown):

@@ -136,6 +136,10 @@ class Introductions:
                 self.refusals.note_old_copy(node, refusal)
         return refusal
 
+    def believed(self, node: NodeId) -> Introduction | None:
+        """The last response that `believe` has accepted for a node."""
+        return self._believed.get(node)
+
     def needs_call_back(self, caller: Introduction) -> bool:
         """True if a caller claims to be a member, with a start that its registered address has not shown."""
         identifier = caller.node.identifier

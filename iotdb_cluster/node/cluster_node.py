@@ -74,7 +74,7 @@ from iotdb_cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId
+from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId, is_host_name
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.passwords import Hasher, matches_secret
 from iotdb_cluster.types.precision import Precision
@@ -165,6 +165,8 @@ class ClusterNode:
         self.waits_for: dict[str, str] = {}
         self.failing_processes: Callable[[], tuple[ProcessReport, ...]] = tuple
         """Set by `NodeProcess`, which runs the processes beside the node."""
+        self.watch_name: Callable[[str], str | None] = lambda name: None
+        """Describes a slow or failed look-up. Set by `NodeProcess`, which has a real resolver."""
         self._end: Pending[None] = Pending()
         runtime.after_turns(self._control.after_turn)
         runtime.after_turns(OwnZone(self.context, self.cluster).after_turn)
@@ -241,8 +243,16 @@ class ClusterNode:
             start_files=self._start_files.reports(),
             disputed_groups=self._replicas.disputed_groups,
             purges=self._control.purges,
+            name_troubles=self._name_troubles(),
+            snapshots=self._maker.hooks.receiver.reports(),
             failing_processes=self.failing_processes(),
         )
+
+    def _name_troubles(self) -> tuple[str, ...]:
+        """Until a node has heard a leader, only its log may name the members."""
+        hosts = {node.ip for node in self.cluster.state.nodes or list(self._hints.values())}
+        names = filter(is_host_name, sorted(hosts - {self.context.me.ip}))
+        return tuple(filter(None, map(self.watch_name, names)))
 
     def _local_member(self, group: GroupId) -> LocalMember | None:
         return self.cluster.member if group == META_GROUP else self.groups.get(group)
@@ -395,7 +405,8 @@ class ClusterNode:
         if (known.ip, known.meta_port, known.data_port) != (given.ip, given.meta_port, given.data_port):
             raise StartRefused(
                 f"this directory's node is {known.ip}:{known.meta_port}:{known.data_port} in its cluster, the settings "
-                f"say {given.ip}:{given.meta_port}:{given.data_port}: change local_ip and the ports back, or data_dir"
+                f"say {given.ip}:{given.meta_port}:{given.data_port}: change local_ip and the ports back. If this "
+                "machine has lost the old address, see 'If an address changes' in docs/deploy.md"
             )
 
     def _new_identifier(self, among: range) -> NodeId:

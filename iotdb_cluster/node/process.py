@@ -20,6 +20,7 @@ from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.logstore.journal import Journal
 from iotdb_cluster.logstore.settings import JournalSettings
 from iotdb_cluster.metrics import Metrics
+from iotdb_cluster.network.host_names import host_name
 from iotdb_cluster.node.ballast_keeper import BallastKeeper
 from iotdb_cluster.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.node.cluster_node import ClusterNode
@@ -151,6 +152,7 @@ class NodeProcess:
         self._node.context.runtime.after_turns(keeper.after_turn)
         self._node.introductions.replaces = replaces
         self._node.failing_processes = self._failing_processes
+        self._node.watch_name = lambda name: host_name(name).watch()
         self._servers = self._bind(codec)
         self._sql_port = SqlPortSupervisor.open(settings) if gateway is not None else None
         if self._sql_port is not None:

@@ -47,6 +47,7 @@ from iotdb_cluster.types.report import (
     QueryReport,
     Report,
     Sample,
+    SnapshotReport,
     StartFileReport,
 )
 from iotdb_cluster.types.sizes import MIB
@@ -78,6 +79,8 @@ def node_report(
     start_files: tuple[StartFileReport, ...],
     disputed_groups: tuple[NodeId, ...],
     purges: PurgeController,
+    name_troubles: tuple[str, ...],
+    snapshots: dict[NodeId, SnapshotReport],
     failing_processes: tuple[ProcessReport, ...],
 ) -> Report:
     state, journal = cluster.state, context.runtime.journal
@@ -117,6 +120,10 @@ def node_report(
         disk=reachability.disk.report(now_ms),
         avoids_leading=context.settings.avoid_leading,
         called_by=called_by,
+        refused_members=introductions.refusals.reasons,
+        clones=introductions.refusals.clones,
+        name_troubles=name_troubles,
+        snapshots=snapshots,
         foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
         start_files=start_files,

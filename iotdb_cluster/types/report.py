@@ -67,6 +67,16 @@ class MoveReport:
 
 
 @dataclass(frozen=True, slots=True)
+class SnapshotReport:
+    """A snapshot of a data group that this node copies, or has last tried to copy."""
+
+    total_bytes: int
+    copied_bytes: int = 0
+    has_failed: bool = False
+    lacks_room: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class DatabaseReport:
     """Where a database is. Sizes count one replica. They are accurate to 10 % or 4 KB, and lag by a second."""
 
@@ -323,6 +333,14 @@ class Report:
     """The nodes of another cluster that take this address for their member."""
     foreign_members: dict[NodeId, str] = field(default_factory=dict)
     """The members at whose address a node of another cluster gave the last response, with the id of that cluster."""
+    refused_members: dict[NodeId, str] = field(default_factory=dict)
+    """The members whose new connections this node refuses, each with the reason."""
+    clones: dict[NodeId, str] = field(default_factory=dict)
+    """The members of which a clone has called lately, each with the address of that call."""
+    name_troubles: tuple[str, ...] = ()
+    """The look-ups of other nodes' names that are slow or fail, in words."""
+    snapshots: dict[NodeId, SnapshotReport] = field(default_factory=dict)
+    """By the header of the group."""
     disk: DiskReport = DiskReport()
     ballast_bytes: int = 0
     """The part of `disk_free_bytes` that a file keeps for this node, so that `df` shows it as used."""
@@ -368,6 +386,9 @@ class Report:
     def is_renewal_due(self) -> bool:
         """True if the node says that a certificate should be renewed. Nodes before 0.6 never do."""
         return any(each.name == RENEWAL_DAYS and each.value <= 0 for each in self.samples)
+
+    def snapshot_of(self, header: NodeId | None) -> SnapshotReport | None:
+        return None if header is None else self.snapshots.get(header)
 
     def database_of(self, device: str) -> str | None:
         path = device

@@ -180,7 +180,9 @@ def test_a_joining_node_is_only_a_warning_however_far_behind():
             blind(3, group(None, 1, 3, **at(0))),
         ]
 
-    assert_only(over_time(reports, 60), "node_joining_or_leaving", THIRD, "being added")
+    joining, waiting = over_time(reports, 60)
+    assert_only([joining], "node_joining_or_leaving", THIRD, "being added")
+    assert_only([waiting], "change_waiting", THIRD, "no replica of data 1 yet")
 
 
 def test_a_node_that_is_being_removed_names_the_silent_nodes_that_it_may_wait_for():

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
+from iotdb_cluster.client.admin.health import learner_checks, move_checks
 from iotdb_cluster.client.admin.health.survey import Survey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import MB, describe_moves
@@ -37,6 +38,9 @@ REPORT_TIMEOUT_MS = 2_000
 SILENT_MS = 5_000
 """Members that have not answered the leader for this time are named, because new replicas may wait for them."""
 
+REASONS_S = 5.0
+"""How often a command that waits asks all nodes for the reason."""
+
 REFUSED_S = 5.0
 """A refusal is final after this time. An election may cause shorter ones."""
 
@@ -58,11 +62,28 @@ class _Watch:
 
     say: Callable[[str], None]
     _said = ""
+    _reasons: Sequence[str] = ()
+    _surveyed_at_s: float | None = None
 
     def _tell(self, what: str) -> None:
         if what != self._said:
             self._said = what
             self.say(what)
+
+    def _tell_reasons(self, report: Report | None) -> None:
+        """Say what the change waits for, in the words of `status`. A quick change ends before the first survey."""
+        if self._surveyed_at_s is None:
+            self._surveyed_at_s = time.monotonic()
+        if report is None or time.monotonic() - self._surveyed_at_s < REASONS_S:
+            return
+        survey = survey_from(report)
+        checks = (learner_checks.stuck, learner_checks.waiting, move_checks.stuck)
+        reasons = [finding.message for check in checks for finding in check(survey)]
+        for reason in reasons:
+            if reason not in self._reasons:
+                self.say(reason)
+        self._reasons = reasons
+        self._surveyed_at_s = time.monotonic()
 
     def _tell_forecast(self, plan: ZonePlan) -> None:
         for line in plan.forecast():
@@ -158,6 +179,7 @@ class Removal(_Watch):
                     return RemovalResult.GONE
                 leaving = [identifier for identifier in sorted(left) if report.states.get(identifier) == "leaving"]
                 self._tell(_progress(report, leaving[0]) + _waits_for(report, known) if leaving else "leaving")
+            self._tell_reasons(report)
             time.sleep(POLL_S)
         self._tell("timed out; the removal continues in the background")
         return RemovalResult.LEAVING
@@ -178,6 +200,7 @@ class ReplicaChange(_Watch):
             self._pause(ends_at_s, "nothing was changed, as far as is known")
         while (left := self._left(report := _first_report(self.asked))) is not None:
             self._tell(left)
+            self._tell_reasons(report)
             self._pause(ends_at_s, "the change continues in the background")
         self._tell(f"every data group has {counted(self.count, 'replica')}")
         if report is not None:
@@ -331,6 +354,7 @@ class JoinWatch(_Watch):
             elif is_reached(report):
                 return report
             self._tell(describe_join(report) or "")
+            self._tell_reasons(report)
             time.sleep(POLL_S)
         raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
 

@@ -25,7 +25,9 @@ def no_quorum(survey: Survey) -> Iterator[Finding]:
         return
     voters = survey.groups[None].voters
     responding = len(survey.reports.keys() & voters)
-    if 2 * responding > len(voters):
+    if any(report.name_troubles for report in survey.reports.values()):
+        remedy = "Start the nodes that are off. If all run, they may not find each other: see 'name_lookup_failing'"
+    elif 2 * responding > len(voters):
         remedy = "They agree on nothing: check the network between them, their disks and their logs"
     else:
         remedy = WAY_OUT

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
+from iotdb_cluster.client.admin.health.learner_checks import WITHOUT_ROOM
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.identity import NodeId
@@ -42,7 +43,8 @@ def _may_progress_unseen(survey: Survey, move: MoveReport, views: Mapping[NodeId
 def _why(survey: Survey, move: MoveReport, views: Mapping[NodeId, MoveReport]) -> str:
     effect = _EFFECTS.get(move.state, "")
     if full := [node for node, view in views.items() if view.lacks_room]:
-        return f"{effect}Its files do not fit on the disk of {survey.addresses_of(full)}: make room there"
+        disks = survey.addresses_of(full)
+        return f"{effect}Its files do not fit on the disk of {disks}: make room there, or {WITHOUT_ROOM}"
     involved = sorted({*_voters(survey, move.source), *_voters(survey, move.target)})
     if silent := [node for node in involved if node not in survey.reports]:
         return f"{effect}It may wait for {survey.addresses_of(silent)}: start or remove what does not respond"

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
 from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
@@ -30,9 +31,11 @@ def silent(survey: Survey) -> Iterator[Finding]:
 
 def _remedy_for_silence(survey: Survey, node: Node) -> str:
     if refusal := survey.refusals.get(node.meta_address):
-        return f"It refuses the request: {refusal}"
+        return f"The request has failed: {refusal}"
     if survey.state_of(node.identifier) == "leaving":
         return "It is being removed; wait until that is done"
+    if refusal := refusal_by_peers(survey, node):
+        return f"It {refusal}"
     return remedy_for_loss(survey, node)
 
 
@@ -103,7 +106,7 @@ def regressed(survey: Survey) -> Iterator[Finding]:
                 node,
                 f"has forgotten entries that it acknowledged (in {', '.join(groups)}), so it no longer counts. Its "
                 "data directory is an old copy, such as a VM snapshot. Stop it, and run 'iotdb-cluster rejoin' on its "
-                f"machine. {_UNLESS_RESCUED}",
+                "machine.",
             )
 
 
@@ -114,7 +117,8 @@ def diverged(survey: Survey) -> Iterator[Finding]:
                 node,
                 f"has committed entries that the other nodes have lost (in {', '.join(groups)}), so it stops. Probably "
                 "another node was put back to an old copy. On its machine, save the entries with 'iotdb-cluster backup "
-                "DESTINATION --from-dir DATA_DIR', and then run 'iotdb-cluster rejoin'.",
+                "DESTINATION --from-dir DATA_DIR', bring them back with 'iotdb-cluster restore DESTINATION --merge "
+                "--node OTHER_NODE', and then run 'iotdb-cluster rejoin'.",
             )
 
 
@@ -178,8 +182,16 @@ def joining_or_leaving(survey: Survey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         if (state := survey.state_of(node)) != "voter":
             change = "removed" if state == "leaving" else "added"
-            advice = f"Keep it running until that is done.{_awaited(survey)}"
+            advice = f"Keep it running until that is done.{_before_joining(survey, node)}{_awaited(survey)}"
             yield about_node(report.node, f"is being {change}, and has no vote. {advice}")
+
+
+def _before_joining(survey: Survey, node: NodeId) -> str:
+    if survey.state_of(node) == "leaving":
+        return ""
+    if change := survey.newest.change:
+        return f" It waits for an earlier change: {change}."
+    return " It catches up with the meta group."
 
 
 def _awaited(survey: Survey) -> str:

@@ -36,6 +36,12 @@ class GroupSurvey:
         return next((leader for leader in named if leader is not None), None)
 
     @property
+    def learners(self) -> tuple[NodeId, ...]:
+        """The learners according to the member that knows most."""
+        views = sorted(self.views.values(), key=lambda view: (view.commit_index, view.last_index))
+        return views[-1].learners if views else ()
+
+    @property
     def is_led(self) -> bool:
         """True if a member says that it leads, or if the leader that the others name cannot be asked.
 
@@ -61,7 +67,7 @@ class Survey:
 
     answers: Sequence[Report]
     refusals: Mapping[Address, str] = field(default_factory=dict)
-    """Why a meta port has refused the request for a report, for example because of TLS."""
+    """Why the request for a report has failed at a meta port, if a cause is known, such as TLS or a failed look-up."""
     stalled_s: Mapping[NodeId | None, float] = field(default_factory=dict)
     """The groups that have committed nothing for too long, by header, and for how long at least."""
     behind_s: Mapping[tuple[NodeId | None, NodeId], float] = field(default_factory=dict)

@@ -1,0 +1,46 @@
+"""Problems of names and addresses: which process the members reach, and take for a node."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_node
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.identity import Node
+
+
+def refused(survey: Survey) -> Iterator[Finding]:
+    """Such a node may look healthy, because its open connections go on. `node_silent` tells of one that is silent."""
+    for report in survey.reports.values():
+        if refusal := refusal_by_peers(survey, report.node):
+            yield about_node(report.node, f"{refusal}.")
+
+
+def refusal_by_peers(survey: Survey, node: Node) -> str | None:
+    """A predicate for the node, without the last full stop."""
+    reasons = {
+        peer: report.refused_members[node.identifier]
+        for peer, report in survey.reports.items()
+        if node.identifier in report.refused_members
+    }
+    return f"is refused by {survey.addresses_of(reasons)}: {min(reasons.values())}" if reasons else None
+
+
+def cloned(survey: Survey) -> Iterator[Finding]:
+    for node in survey.members:
+        sources = {report.clones.get(node.identifier, "") for report in survey.reports.values()} - {""}
+        if sources:
+            yield about_node(
+                node,
+                f"has a clone, which has called from {', '.join(sorted(sources))} within the last half hour. The "
+                "cluster refuses the clone, and the original needs nothing. Stop the node on the clone's machine, and "
+                "keep it from starting again.",
+            )
+
+
+def lookup_failing(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if report.name_troubles:
+            yield about_node(
+                report.node,
+                f"has trouble with DNS: {'; '.join(report.name_troubles)}. Check the name servers of its machine, or "
+                "enter the nodes in its /etc/hosts. After a restart, it reaches only the nodes whose names it finds.",
+            )

@@ -1,0 +1,56 @@
+"""The problems of names, refused members, clones, and learners."""
+
+import pytest
+
+from iotdb_cluster.types.report import Report, SnapshotReport
+from iotdb_cluster.types.sizes import MIB
+from tests.client.reports import at, blind, group, healthy
+from tests.client.test_problems import THIRD, assert_only, over_time, problems
+
+LEARNING = {"members": (1, 2), "learners": (3,)}
+NO_NAME = ("the look-up of db2 has failed",)
+
+
+def test_a_refused_member_is_a_fault_although_its_groups_work():
+    found = problems(healthy(1, refused_members={3: "an old copy"}), healthy(2), healthy(3))
+    assert_only(found, "node_refused", THIRD, "is refused by 127.0.0.1:9001: an old copy.")
+
+
+def test_a_silent_member_that_still_calls_is_not_given_up():
+    found = problems(healthy(1, refused_members={3: "it calls from elsewhere"}), healthy(2))
+    assert_only(found, "node_silent", THIRD, "it calls from elsewhere")
+    assert "lost for good" not in found[0].message
+
+
+def test_a_clone_is_named_once_with_its_address():
+    found = problems(*(healthy(me, clones={3: "10.0.0.9"}) for me in (1, 2)), healthy(3))
+    assert_only(found, "node_cloned", THIRD, "from 10.0.0.9 within")
+
+
+def test_nodes_that_cannot_be_looked_up_are_not_given_up():
+    quorum, names = over_time(lambda _: [blind(1, group(None, None, 1), name_troubles=NO_NAME)], 5)
+    assert ("no_quorum", "name_lookup_failing") == (quorum.kind, names.kind)
+    assert "lost for good" not in quorum.message
+    assert NO_NAME[0] in names.message
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "leader", "kind", "words"),
+    [
+        (None, 1, "change_waiting", "it has applied 7 of 50 entries of data 2"),
+        (None, None, "change_waiting", "it hears no leader of data 2"),
+        (SnapshotReport(90 * MIB, 30 * MIB), 1, "change_waiting", "it has copied 30 of 90 MB of data 2"),
+        (SnapshotReport(90 * MIB, has_failed=True), 1, "change_waiting", "in the log of 127.0.0.1:9001"),
+        (SnapshotReport(90 * MIB, has_failed=True, lacks_room=True), 1, "change_stuck", "lacks 78 MB"),
+    ],
+)
+def test_a_change_says_why_it_waits_for_a_learner(snapshot, leader, kind, words):
+    disk = {"disk_free_bytes": 20 * MIB, "disk_reserve_bytes": 8 * MIB}
+    learner = healthy(3, group(2, leader, 3, **LEARNING, **at(7)), snapshots={2: snapshot} if snapshot else {}, **disk)
+    voters = [healthy(me, group(2, 1, me, **LEARNING)) for me in (1, 2)]
+    assert_only(problems(*voters, Report.from_json(learner.to_json())), kind, THIRD, words)
+
+
+def test_a_change_names_a_learner_that_does_not_respond():
+    _, waiting = problems(*(healthy(me, group(2, 1, me, **LEARNING)) for me in (1, 2)))
+    assert_only([waiting], "change_waiting", THIRD, "it is to join data 2, but does not respond")
