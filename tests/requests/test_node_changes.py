@@ -29,6 +29,8 @@ INITIAL_MEMBERS = [Node(f"10.0.0.{number}", 9003, NodeId(number), 40010) for num
 NEW = Node("10.0.0.9", 9003, NodeId(9), 40010)
 OTHER_WITH_ITS_IDENTIFIER = Node("10.0.0.8", 9003, NEW.identifier, 40010)
 
+NO_PROBES: Any = SimpleNamespace(spare_bytes=lambda nodes, now_ms: {})
+
 Change = Callable[[Roster], Roster]
 
 
@@ -68,12 +70,18 @@ class Asked:
     def state(self) -> Any:
         state = MetaState(roster=self.roster)
         return SimpleNamespace(
-            roster=self.roster, node=state.node, zones=state.zones, format=NEWEST_FORMAT, is_being_set_up=False
+            roster=self.roster,
+            node=state.node,
+            zones=state.zones,
+            format=NEWEST_FORMAT,
+            is_being_set_up=False,
+            placement=state.placement,
+            moves=state.moves,
         )
 
     def add(self, node: Node = NEW) -> int:
         """The answer to `addNode`."""
-        changes = NodeChanges(self.context, self, self.group_client, None)  # type: ignore[arg-type]
+        changes = NodeChanges(self.context, self, self.group_client, None, NO_PROBES)  # type: ignore[arg-type]
         changes._check = self._believe  # type: ignore[method-assign]
         answer, table = drive(changes.add(node, "here"), MonotonicClock())
         assert (answer == AGREE) == (table is not None)
@@ -81,7 +89,7 @@ class Asked:
 
     def remove(self, node: Node) -> int:
         """The answer to `removeNode`."""
-        changes = NodeChanges(self.context, self, self.group_client, None)  # type: ignore[arg-type]
+        changes = NodeChanges(self.context, self, self.group_client, None, NO_PROBES)  # type: ignore[arg-type]
         return drive(changes.remove(node.ip, node.meta_port, node.identifier, "here"), MonotonicClock())
 
     async def catch_up(self, deadline: Deadline) -> None:

@@ -12,7 +12,9 @@ def silent_member_is_asked_first(self: GroupClient, member: NodeId) -> bool:
     return False
 
 
-def replacement_waits_for_other_changes(roster: Roster, node: Node, silent: frozenset[NodeId]) -> bool:
+def replacement_waits_for_other_changes(
+    roster: Roster, node: Node, silent: frozenset[NodeId], relieving: frozenset[NodeId]
+) -> bool:
     """A new node joins only after the change that waits for the dead node which it is to replace."""
     return False
 
