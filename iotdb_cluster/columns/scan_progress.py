@@ -27,6 +27,7 @@ class ScanProgress:
 
     def __init__(self, scan: DeviceScan) -> None:
         self._scan = scan
+        self._devices = np.fromiter(scan.devices, object, len(scan.devices))
         self._groups = None if scan.aggregation is None else np.array(scan.aggregation.groups, np.int64)
         order = np.arange(len(scan.devices)) if self._groups is None else np.argsort(self._groups, kind="stable")
         self._remainders = [_Remainder(order, scan.first)] if len(order) and scan.first <= scan.last else []
@@ -46,7 +47,7 @@ class ScanProgress:
         aggregation = scan.aggregation
         if aggregation is not None and self._groups is not None:
             aggregation = replace(aggregation, groups=self._groups[offered].tolist())
-        devices = tuple(map(scan.devices.__getitem__, offered.tolist()))
+        devices = tuple(self._devices[offered].tolist())
         return replace(scan, devices=devices, first=max(scan.first, remainder.first), aggregation=aggregation)
 
     def advance(self, places: Positions, page: DevicePage, *, is_full: bool) -> Positions:

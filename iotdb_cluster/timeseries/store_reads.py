@@ -3,6 +3,7 @@
 import weakref
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import chain
 from typing import TypeVar
 
 from iotdb_cluster.columns.filters import check_filter
@@ -10,6 +11,7 @@ from iotdb_cluster.columns.values import Value
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED
+from iotdb_cluster.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
@@ -163,6 +165,31 @@ class StoreReads:
         """
         views = self._state.database_views(devices, series)
         return [self._pinned(DatabaseReader(view, self._access), view.pinned) for view in views]
+
+    def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
+        """At least the devices of a database that have points between two times, by the indexes of its sources.
+
+        None if they may be `too_many`, or if the database is not here.
+        """
+        with self._state.lock:
+            found = self._state.databases.get(database)
+            if found is None:
+                return None
+            files = found.files
+            memory = [*found.frozen.open_parts(), *found.active.open_parts()]
+        in_files = (index.devices for file, index in files if file.min_time <= last and first <= file.max_time)
+        in_memory = (
+            each.rows.devices if isinstance(each, MemoryBlock) else [row[0] for row in each.rows] for each in memory
+        )
+        devices: set[str] = set()
+        previous: Sequence[str] = ()
+        for own in chain(in_files, in_memory):
+            if max(len(own), len(devices)) >= too_many:
+                return None
+            if own is not previous:  # Sources with the same devices mostly share this object.
+                devices.update(own)
+            previous = own
+        return devices
 
     def scanner(self, scan: DeviceScan, check: Callable[[], None]) -> DeviceScanner:
         """For a scan whose devices lie in one database. `check` may stop it between two chunks."""

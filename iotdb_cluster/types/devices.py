@@ -1,7 +1,7 @@
 """Requests for the rows of many devices, and the kinds of devices."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
 from iotdb_cluster.types.filters import CompareOp
@@ -140,6 +140,15 @@ class DeviceScan:
     limit: RowLimit | None = None
     aggregation: Aggregation | None = None
     """It needs `RowChoice.ALL`, and goes with neither `limit` nor `resume`. `measurements` has no effect."""
+
+    def of_devices(self, positions: Sequence[int]) -> "DeviceScan":
+        """The scan of the devices at some ascending positions. With `resume`, the first position must be 0."""
+        if len(positions) == len(self.devices):
+            return self
+        aggregation = self.aggregation
+        if aggregation is not None:
+            aggregation = replace(aggregation, groups=list(map(aggregation.groups.__getitem__, positions)))
+        return replace(self, devices=tuple(map(self.devices.__getitem__, positions)), aggregation=aggregation)
 
     @property
     def has_clauses(self) -> bool:

@@ -9,10 +9,11 @@ import pytest
 from iotdb_cluster.columns.scan_progress import ScanProgress
 from iotdb_cluster.payloads.device_scans import decode_scan, encode_scan
 from iotdb_cluster.payloads.devices import decode_page, encode_page
-from iotdb_cluster.query.scan import aggregate_pages
-from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
+from iotdb_cluster.query.functions import windows
+from iotdb_cluster.query.scan import aggregate_pages, store_pages
 from iotdb_cluster.query.scan.scan_checks import check_scan
-from iotdb_cluster.timeseries.read import page_reader
+from iotdb_cluster.query.scan.store_pages import page_of_store
+from iotdb_cluster.timeseries.read import chunks, page_reader
 from iotdb_cluster.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import split_series
@@ -30,8 +31,7 @@ def answer_of(store, scan, limits=LARGE_PAGES):
     while progress.has_more:
         request = replace(decode_scan(encode_scan(progress.request())), readable=scan.readable)
         check_scan(request)
-        scanner = store.scanner(request, lambda: None)
-        page = aggregate_page(scanner, request.aggregation, limits) if request.aggregation else scanner.page(limits)
+        page = page_of_store(store, "root.a", request, limits, lambda: None)
         page = decode_page(encode_page(page))
         assert len(page.times) <= 1 or len(page.times) * (1 + len(page.columns)) <= limits.cells
         rows += rows_in(request.devices[: len(page.counts)], page)
@@ -65,7 +65,11 @@ class QueriedWorld(World):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 120))])
 def test_scans_with_clauses_agree_with_the_model(seed, monkeypatch):
+    if seed % 3:
+        monkeypatch.setattr(store_pages, "MANY_DEVICES", 1)
     if seed % 2:
+        monkeypatch.setattr(chunks, "FEW_RANGES", 0)
+        monkeypatch.setattr(windows, "FEW_PARTS", 0)
         monkeypatch.setattr(page_reader, "_TESTED_PAGES", (1, 2))
         monkeypatch.setattr(aggregate_pages, "READ_PER_PAGE_CELL", 1)
     QueriedWorld(Random(seed)).run(steps=80)

@@ -148,7 +148,8 @@ class Grid:
     def runs_of_parts(self, times: Times, begins: Positions, ends: Positions) -> tuple[Positions, ...]:
         """As `runs`, but for several parts of `times`, such as devices. The first array has the part of each run.
 
-        The times of each part ascend, and each part has at least one. All must lie between `first` and `last`.
+        The parts follow each other. The times of each part ascend, and each part has at least one. All must lie between
+        `first` and `last`.
         """
         windows = self.windows
         every = np.arange(len(begins))
@@ -160,6 +161,16 @@ class Grid:
             numbers, low, high = (np.concatenate(each) for each in zip(*found, strict=True))
             parts = np.repeat(every, [len(each[0]) for each in found])
             return parts, numbers, low + begins[parts], high + begins[parts]
+        offset = int(begins[0])
+        if 2 * int(counts.sum()) >= int(ends[-1]) - offset:
+            # To divide the rows between the parts as well costs less than to copy the others.
+            borders = np.concatenate((begins, ends[:-1])) - offset
+            numbers, low, high = _runs_point_by_point(windows, times[offset : ends[-1]], borders)
+            low, high = low + offset, high + offset
+            first_runs = low.searchsorted(begins)
+            run_counts = low.searchsorted(ends) - first_runs
+            kept = slice(None) if run_counts.sum() == len(low) else ranges(first_runs, run_counts)
+            return every.repeat(run_counts), numbers[kept], low[kept], high[kept]
         starts = np.cumsum(counts) - counts
         rows = ranges(begins, counts)
         numbers, low, high = _runs_point_by_point(windows, times[rows], starts)

@@ -16,7 +16,7 @@ from iotdb_cluster.query.scan.devices import ReadGrants
 from iotdb_cluster.query.scan.routes import RouteFinder
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.bounded_cache import BoundedCache
-from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.paths import nodes_of, path_above
 
 _CACHED_ENTRIES = 1 << 20
 """Devices times patterns. Each takes about 20 bytes, because the names belong to the schema."""
@@ -68,7 +68,8 @@ class DeviceClasses:
         self.class_of = _numbered([*traits, *_kinds(matches, devices)], len(devices))
         """For each device, the position of its sample in `samples`."""
         self.samples = [devices[at] for at in np.unique(self.class_of, return_index=True)[1].tolist()]
-        if is_merged or rules.in_creation_order:
+        are_all_alike = len(self.samples) == 1 and all(len(each.runs) <= 1 for each in matches.values())
+        if (is_merged or rules.in_creation_order) and not are_all_alike:
             self._add_first_matches()
 
     def _add_first_matches(self) -> None:
@@ -91,6 +92,8 @@ class DeviceClasses:
     @cached_property
     def members(self) -> Mapping[str, Sequence[str]]:
         """The devices of each class, by its sample."""
+        if len(self.samples) == 1:
+            return {self.samples[0]: self.devices}
         members: list[list[str]] = [[] for _ in self.samples]
         for device, number in zip(self.devices, self.class_of.tolist(), strict=True):
             members[number].append(device)
@@ -107,7 +110,11 @@ def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: 
     """What the statement sees of the paths. Each trait has a value for each device."""
     if not (criteria.levels or criteria.tags):
         # The warning about the dialect looks for series that lie deeper than the pattern.
-        return [list(map(str.count, devices, repeat(".")))] if criteria.rules.warns_of_differences else []
+        return [_depths(devices)] if criteria.rules.warns_of_differences else []
+    if devices and not criteria.tags and "`" not in "".join(devices):
+        shared_levels = len(nodes_of(path_above([min(devices), max(devices)])))
+        if max(criteria.levels) < shared_levels:
+            return [_depths(devices)]
     paths = list(map(nodes_of, devices))
     traits: list[Sequence[Hashable]] = [list(map(len, paths))]
     traits += [[nodes[level] if level < len(nodes) else None for nodes in paths] for level in set(criteria.levels)]
@@ -116,6 +123,10 @@ def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: 
         tags = [dict(zip(reversed(own), reversed(nodes), strict=False)) for own, nodes in zip(keys, paths, strict=True)]
         traits += [[each.get(name) for each in tags] for name in criteria.tags]
     return traits
+
+
+def _depths(devices: Sequence[str]) -> list[int]:
+    return list(map(str.count, devices, repeat(".")))
 
 
 def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:

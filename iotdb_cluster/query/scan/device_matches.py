@@ -3,7 +3,7 @@
 from collections.abc import Container, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
-from itertools import compress, repeat
+from itertools import compress, count, repeat
 
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.scan.devices import DeviceCursor
@@ -44,8 +44,8 @@ class DeviceMatches:
         return kinds if len(kinds) == len(self.devices) else self._runs_by_device()
 
     def of_devices(self, devices: Container[str]) -> "DeviceMatches":
-        is_kept = list(map(devices.__contains__, self.devices))
-        return DeviceMatches(list(compress(self.devices, is_kept)), list(compress(self.run_of, is_kept)), self.runs)
+        kept = list(compress(count(), map(devices.__contains__, self.devices)))
+        return DeviceMatches([self.devices[at] for at in kept], [self.run_of[at] for at in kept], self.runs)
 
     def series(self, state: MetaState) -> tuple[KnownSeries, ...]:
         found: list[KnownSeries] = []

@@ -15,9 +15,9 @@ from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.remote.calls import ScanRequest
-from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
 from iotdb_cluster.query.scan.routes import RouteFinder
 from iotdb_cluster.query.scan.slot_checks import check_held, check_known, check_readable
+from iotdb_cluster.query.scan.store_pages import page_of_store
 from iotdb_cluster.timeseries.read.page_reader import PageLimits, empty_page
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.devices import DeviceScan
@@ -67,7 +67,6 @@ class _Region(NamedTuple):
     state: MetaState
     home: _Home
     positions: Sequence[int]
-    devices: tuple[str, ...]
     slots: Sequence[Slot]
 
 
@@ -118,7 +117,8 @@ class DeviceCursor:
     async def next_page(self) -> tuple[NDArray[np.intp], DevicePage]:
         """The position in the scan of each device of the next page, and that page."""
         scanned = await scan_devices(self._finder, self._progress.request(), None, self._max_cells)
-        places = np.array(scanned.positions[: len(scanned.page.counts)])
+        count = len(scanned.page.counts)
+        places = np.arange(count) if scanned.positions[count - 1] == count - 1 else np.array(scanned.positions[:count])
         return self._progress.advance(places, scanned.page, is_full=scanned.is_full), scanned.page
 
 
@@ -126,13 +126,10 @@ async def _scan_once(
     finder: RouteFinder, scan: DeviceScan, grants: ReadGrants | None, max_cells: int
 ) -> ScannedDevices:
     node, context = finder.node, finder.context
-    state, home, positions, devices, slots = _first_region(node, tuple(scan.devices), grants)
+    state, home, positions, slots = _first_region(node, tuple(scan.devices), grants)
     if home.database is None or home.group is None or home.readable == frozenset():
         return ScannedDevices(positions, empty_page(len(positions)))
-    aggregation = scan.aggregation
-    if aggregation is not None and len(devices) < len(scan.devices):
-        aggregation = replace(aggregation, groups=[aggregation.groups[at] for at in positions])
-    scan = replace(scan, devices=devices, readable=home.readable, aggregation=aggregation)
+    scan = replace(scan.of_devices(positions), readable=home.readable)
     request = ScanRequest(
         home.group,
         context.consistency,
@@ -161,12 +158,23 @@ def _first_region(node: NodeParts, devices: tuple[str, ...], grants: ReadGrants 
         return region
     home_of = _homes(state, grants)
     home = home_of(devices[0])
-    inside = (at for at, device in enumerate(devices) if home.database is None or is_prefix(home.database, device))
-    positions = [at for at in inside if home_of(devices[at]) == home]
-    own = tuple([devices[at] for at in positions])
+    positions: Sequence[int] = range(len(devices))
+    if not _is_home_of_all(state, home, devices, grants):
+        inside = (at for at in positions if home.database is None or is_prefix(home.database, devices[at]))
+        positions = [at for at in inside if home_of(devices[at]) == home]
+    own = map(devices.__getitem__, positions)
     slots = [] if home.database is None else sorted(state.slot_map.slots_of_devices(home.database, own))
     size = max(sum(map(len, devices)), _CACHED_CHARACTERS // _CACHED_REGIONS)
-    return regions.put(key, _Region(state, home, positions, own, slots), size)
+    return regions.put(key, _Region(state, home, list(positions), slots), size)
+
+
+def _is_home_of_all(state: MetaState, home: _Home, devices: Sequence[str], grants: ReadGrants | None) -> bool:
+    """True in the usual case, which needs no look at each device: one readable database that is not spread."""
+    if home.database is None or state.slot_map.is_spread(home.database):
+        return False
+    if grants is not None and grants.of_device(home.database) is not None:
+        return False
+    return all(device.startswith(f"{home.database}.") for device in (min(devices), max(devices)))
 
 
 def _homes(state: MetaState, grants: ReadGrants | None) -> Callable[[str], _Home]:
@@ -190,9 +198,7 @@ def read_page(node: NodeParts, member: DataGroupMember, request: ScanRequest, co
     half_response = node.page_max_bytes // 2
     cells = max(1, min(request.max_cells, PAGE_CELLS, half_response // _CELL_BYTES))
     limits = PageLimits(cells, text_bytes=half_response)
-    scanner = member.store.scanner(request.scan, context.check)
-    aggregation = request.scan.aggregation
-    page = scanner.page(limits) if aggregation is None else aggregate_page(scanner, aggregation, limits)
+    page = page_of_store(member.store, request.database, request.scan, limits, context.check)
     check_held(member, request.slots)
     check_known(member, request.slots, request.slot_count)
     return page

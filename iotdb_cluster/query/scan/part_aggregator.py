@@ -88,14 +88,18 @@ class PartAggregator:
             left = own
             if in_parts:
                 is_answered = _add_part_statistics(file, left, in_parts, grid)
-                self._decode(left[is_answered], _without(tables, in_parts), grid)
-                left = left[~is_answered]
+                left = self._unanswered(left, is_answered, _without(tables, in_parts), grid)
             if len(left) and in_hours and hours_fit(file.reader, grid):
                 is_answered = self._add_hours(file, left, in_hours, grid)
-                self._decode(left[is_answered], _without(tables, in_hours), grid)
-                left = left[~is_answered]
+                left = self._unanswered(left, is_answered, _without(tables, in_hours), grid)
             self._decode(left, tables, grid)
         self._decode(self._reader.in_memory(parts), tables, grid)
+
+    def _unanswered(self, parts: Positions, is_answered: Mask, others: Sequence[RunTable], grid: Grid) -> Positions:
+        """The parts for which statistics have not answered. Tables that they could not serve decode the rest now."""
+        if others:
+            self._decode(parts[is_answered], others, grid)
+        return parts.compress(~is_answered, axis=0)
 
     def _is_stored(self, table: RunTable) -> bool:
         """True if a table takes a whole part as it is stored, whatever the query and the user are."""
@@ -155,7 +159,7 @@ class PartAggregator:
         if chunk.parts[:, FIRST].min() < grid.first or grid.last < chunk.parts[:, LAST].max():
             return self._computed(chunk, grid, tables)
         kept = self._reader.cache
-        keys = [(key, grid.phase, each.key, each.partials) for each in tables]
+        keys = [(key, grid.phase, each.key, each.partials, each.needs_times) for each in tables]
         found: list[_Runs | None] = [kept.get(key) for key in keys]
         missing = [at for at, runs in enumerate(found) if runs is None]
         if missing:
@@ -171,12 +175,10 @@ class PartAggregator:
             runs = runs.only(self._filter.passing_rows(self._reader, chunk))
         if runs is None:
             return [_NO_RUNS] * len(tables)
-        found: list[_Runs] = []
-        for table, column in zip(tables, self._columns(chunk, tables), strict=True):
-            # Runs in the cache must have their times, because any query may find them.
-            needs_times = table.needs_times or self._filter is None
-            found.append(_NO_RUNS if column is None else runs.of_column(column, table.partials, with_times=needs_times))
-        return found
+        return [
+            _NO_RUNS if column is None else runs.of_column(column, table.partials, with_times=table.needs_times)
+            for table, column in zip(tables, self._columns(chunk, tables), strict=True)
+        ]
 
     def _columns(self, chunk: Chunk, tables: Sequence[RunTable]) -> Iterator[Column | None]:
         """The visible cells of each table. Values are left out if the table needs only their number and times."""
@@ -285,7 +287,7 @@ def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[Ru
     if any(table.key != ROW for table in tables):
         is_answered &= file.has_statistics(parts[:, END] - parts[:, BEGIN])
     if is_answered.any():
-        own, windows = parts[is_answered], windows[is_answered]
+        own, windows = parts.compress(is_answered, axis=0), windows[is_answered]
         of_rows = RunStatistics(np.arange(len(own)), own[:, END] - own[:, BEGIN], own[:, FIRST], own[:, LAST], {})
         for table in tables:
             found = of_rows if table.key == ROW else file.statistics(own, table.key, table.partials)

@@ -1,6 +1,6 @@
 """Files and blocks in memory as sources of chunks: rows of many devices that are read together."""
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterator, Sequence
 from functools import cached_property
 from itertools import pairwise, repeat
@@ -28,6 +28,9 @@ SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
 """
 
 NO_PARTS = np.empty((0, 9), np.int64)
+
+FEW_RANGES = 128
+"""Up to this number, a binary search in each range is faster than numpy's steps for all of them."""
 
 
 class Bounds(NamedTuple):
@@ -166,6 +169,7 @@ class BlockSource:
         self.block = block.rows
         self.clean = block.clean
         self._index = block.index
+        self.is_sorted = not self._index.unsorted
         self.min_time, self.max_time = self._index.min_time, self._index.max_time
 
     @cached_property
@@ -221,15 +225,21 @@ class Chunk:
 
     def rows_between(self, first: int | Times, last: int | Times) -> tuple[Positions, Positions]:
         """Where the rows of each part from its time `first` to `last` begin and end."""
-        times, ends = self.source.times(self.number), self.parts[:, END]
-        begins = searched(times, self.parts[:, BEGIN], ends, first, "left")
-        return begins, searched(times, begins, ends, last, "right")
+        times = self.source.times(self.number)
+        begins, ends = self.parts[:, BEGIN].copy(), self.parts[:, END].copy()
+        # A range of times mostly cuts a chunk on one side at most.
+        if (times[begins] < first).any():
+            begins = searched(times, begins, ends, first, "left")
+        if (times[ends - 1] > last).any():
+            ends = searched(times, begins, ends, last, "right")
+        return begins, ends
 
 
 def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> Iterator[Chunk]:
     """Divide a table of parts where the source or the chunk changes. With 1 for `columns`, only the source counts."""
     if len(parts):
-        changes = np.flatnonzero((parts[1:, :columns] != parts[:-1, :columns]).any(axis=1)) + 1
+        numbers = parts[:, SOURCE] if columns == 1 else parts[:, SOURCE] << 32 | parts[:, CHUNK]
+        changes = (numbers[1:] != numbers[:-1]).nonzero()[0] + 1
         for begin, end in pairwise([0, *changes.tolist(), len(parts)]):
             yield Chunk(sources[parts.item(begin, SOURCE)], parts.item(begin, CHUNK), parts[begin:end])
 
@@ -254,6 +264,8 @@ def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, P
     if len(own) < len(wanted):
         wanted_at, own_at = _common(wanted, own)
         return own_at, wanted_at
+    if wanted and own[(low := bisect_left(own, wanted[0])) : low + len(wanted)] == wanted:
+        return np.arange(low, low + len(wanted)), np.arange(len(wanted))
     nearest = np.fromiter(map(bisect_left, repeat(own), wanted, repeat(0), repeat(len(own) - 1)), np.int64, len(wanted))
     is_there = np.fromiter(map(eq, map(own.__getitem__, nearest.tolist()), wanted), np.bool_, len(wanted))
     return nearest[is_there], np.flatnonzero(is_there)
@@ -267,6 +279,11 @@ def searched(
     side: Literal["left", "right"],
 ) -> Positions:
     """`np.searchsorted` in many ranges of `times` at once, each from a begin to an end, and with a wanted time."""
+    if len(begins) <= FEW_RANGES and times.flags.aligned:
+        search = bisect_left if side == "left" else bisect_right
+        each_wanted = wanted.tolist() if isinstance(wanted, np.ndarray) else repeat(wanted)
+        places = map(search, repeat(times.data), each_wanted, begins.tolist(), ends.tolist())
+        return np.fromiter(places, np.int64, len(begins))
     found, targets = begins.copy(), np.broadcast_to(wanted, begins.shape)
     is_before = np.less if side == "left" else np.less_equal
     # Most ranges lie on one side of their time.

@@ -4,7 +4,7 @@ Sources are never merged. Each one is read by itself, without the points that ar
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from itertools import repeat
+from itertools import pairwise, repeat
 
 import numpy as np
 
@@ -104,7 +104,10 @@ class DatabaseReader:
         self._forget_parts()
         places = np.arange(len(self.devices)) if places is None else places
         tables = [self._parts_in(number, places, first, last) for number in range(len(self._sources))]
-        return self._with_covers(self._with_sorted_memory(np.concatenate([NO_PARTS, *tables]), first, last))
+        table = np.concatenate([NO_PARTS, *tables])
+        if _are_in_order([source for source, own in zip(self._sources, tables, strict=True) if len(own)]):
+            return table
+        return self._with_covers(self._with_sorted_memory(table, first, last))
 
     def last_parts(self, first: int, last: int) -> Positions:
         """Like `parts`, but for each device only from the time at which its last part begins.
@@ -135,7 +138,7 @@ class DatabaseReader:
         if source.min_time > last or source.max_time < first or first > last:
             return NO_PARTS
         is_every = len(places) == len(self.devices)
-        parts = source.parts_of(self.devices if is_every else tuple([self.devices[at] for at in places.tolist()]))
+        parts = source.parts_of(self.devices if is_every else tuple(map(self.devices.__getitem__, places.tolist())))
         if first > source.min_time or last < source.max_time:
             parts = between(parts, first, last)
         parts[:, SOURCE] = number
@@ -299,6 +302,14 @@ class DatabaseReader:
         """True if the next query may find everything in the cache that must be decoded for these parts."""
         rows = sum(chunk.source.rows(chunk.number) for chunk in self.chunks(parts))
         return VALUE_BYTES * rows * (columns + 1) <= self.cache.limit_bytes
+
+
+def _are_in_order(sources: Sequence[Source]) -> bool:
+    """True if each source is sorted, and no two have a time in common. Then no parts need to be compared."""
+    if any(isinstance(each, BlockSource) and not each.is_sorted for each in sources):
+        return False
+    spans = sorted([(each.min_time, each.max_time) for each in sources])
+    return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
 
 
 def _by_device(parts: Positions) -> tuple[Positions, Mask]:

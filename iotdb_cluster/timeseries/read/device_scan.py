@@ -11,7 +11,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.columns.device_pages import DevicePage
-from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.frames import Column, ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import blank
 from iotdb_cluster.errors import SlotMoving
@@ -112,7 +112,9 @@ def _series_with_rows(devices: Sequence[str], columns: ScanColumns) -> SeriesTab
     every = np.arange(len(devices))
     keys = [ROW, *columns.of_devices(every)]
     numbers = {key: number for number, key in enumerate(keys)}
-    kind_of = columns.kind_of[every].tolist()
-    of_kind = {kind: np.array([numbers[key] for key in (ROW, *columns.chosen[kind])]) for kind in set(kind_of)}
-    of_device = [of_kind[kind] for kind in kind_of]
-    return SeriesTable(devices, keys, every.repeat([len(each) for each in of_device]), np.concatenate(of_device))
+    kinds, kind_of = np.unique(columns.kind_of[every], return_inverse=True)
+    of_kinds = [[numbers[key] for key in (ROW, *columns.chosen[kind])] for kind in kinds.tolist()]
+    lengths = np.array([len(each) for each in of_kinds])
+    counts = lengths[kind_of]
+    key_of = np.concatenate(of_kinds)[ranges((lengths.cumsum() - lengths)[kind_of], counts)]
+    return SeriesTable(devices, keys, every.repeat(counts), key_of)

@@ -10,7 +10,8 @@ from iotdb_cluster.query import result_bytes
 from iotdb_cluster.query.aggregate import local_aggregator
 from iotdb_cluster.query.functions import windows
 from iotdb_cluster.query.plan import by_device, class_binder, planner
-from iotdb_cluster.query.scan import devices, row_scan, series_runs
+from iotdb_cluster.query.scan import devices, row_scan, series_runs, store_pages
+from iotdb_cluster.timeseries.read import chunks
 
 THRESHOLDS = (
     (local_aggregator, "MANY"),
@@ -18,6 +19,8 @@ THRESHOLDS = (
     (by_device, "MANY_ROWS"),
     (class_binder, "MANY_MATCHES"),
     (class_binder, "DEVICES_PER_CLASS"),
+    (store_pages, "MANY_DEVICES"),
+    (chunks, "FEW_RANGES"),
     (planner, "MANY_SERIES"),
     (series_runs, "FEW_SERIES"),
     (series_runs, "BATCH_SERIES"),

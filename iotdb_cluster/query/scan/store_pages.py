@@ -1,0 +1,43 @@
+"""Reads one page of a scan from a store, and spends next to nothing on the devices that have no rows in its times."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import compress, count
+
+import numpy as np
+
+from iotdb_cluster.columns.blocks import ENDS
+from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
+from iotdb_cluster.timeseries.read.page_reader import PageLimits
+from iotdb_cluster.timeseries.store_reads import StoreReads
+from iotdb_cluster.types.devices import DeviceScan
+
+MANY_DEVICES = 256
+"""From this number on, it pays to look for devices without rows first."""
+
+
+def page_of_store(
+    store: StoreReads, database: str, scan: DeviceScan, limits: PageLimits, check: Callable[[], None]
+) -> DevicePage:
+    """The first page of a scan whose devices lie in one database. `check` may stop it between two chunks."""
+
+    def page_of(own: DeviceScan) -> DevicePage:
+        scanner = store.scanner(own, check)
+        return scanner.page(limits) if own.aggregation is None else aggregate_page(scanner, own.aggregation, limits)
+
+    device_count = len(scan.devices)
+    stored = (
+        store.devices_between(database, scan.first, scan.last, device_count) if device_count >= MANY_DEVICES else None
+    )
+    if stored is None:
+        return page_of(scan)
+    # The first device stays, because `resume` applies to it, and because a page has at least one.
+    stored.add(scan.devices[0])
+    positions = list(compress(count(), map(stored.__contains__, scan.devices)))
+    page = page_of(scan.of_devices(positions))
+    read = positions[: len(page.counts)]
+    is_complete = len(read) == len(positions) and page.resume is None
+    counts = np.zeros(device_count if is_complete else read[-1] + 1, ENDS)
+    counts[read] = page.counts
+    return replace(page, counts=counts)
