@@ -40,6 +40,14 @@ def with_databases_of_groups(
     return state
 
 
+def with_all_databases(state: MetaState, held: Iterable[DatabaseContent]) -> MetaState:
+    """For a state that has lost entries. It proves no DROP, so each database that a store has is saved."""
+    for generation, path in sorted({(each.generation, each.path) for each in held}):
+        if path not in state.databases or generation > (state.generation_of(path) or OLD_GENERATION):
+            state = _with_newer(state, Dropped(path, generation))
+    return state
+
+
 def _purges_in(log: RaftLog) -> Iterator[Dropped]:
     """A leader enters a purge only after the DROP is committed. So even an entry that was never applied proves it."""
     for entry in log.entries(log.snapshot.index + 1, log.last_index):
@@ -61,4 +69,6 @@ def _with_newer(state: MetaState, database: Dropped) -> MetaState:
     for older in filter(None, (state.claimed_database_of(path), *state.databases_below(path))):
         state = state.without_database(older)
     paths = tuple(sorted({*state.databases, path}))
+    if generation == OLD_GENERATION:
+        return replace(state, databases=paths)
     return replace(state, databases=paths, generations=state.generations.after_creation(path, generation))

@@ -26,6 +26,7 @@ from iotdb_cluster.cli.file_commands import time_named
 from iotdb_cluster.cli.merge_command import MergeCommand
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say, zone_named
 from iotdb_cluster.cli.progress_bar import ProgressBar
+from iotdb_cluster.cli.rescue_report import report_rescue
 from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.logins import Account
@@ -45,10 +46,6 @@ PLACE = "A directory, or s3://BUCKET/PREFIX."
 DatabasesOption = Annotated[
     list[str] | None, typer.Option("--database", metavar="PATH", show_default="all", help="A database; repeatable.")
 ]
-OF_STOPPED_NODES = (
-    "This backup is from stopped nodes. A single replica may lack the last acknowledged writes, "
-    "and writes that were never acknowledged may appear."
-)
 
 FAILED_AFTER_BACKUP = 3
 """The exit status that keeps `iotdb-backup.service` from making the same backup again."""
@@ -94,13 +91,8 @@ def backup(
         made = back_up(source, archive, before, began, bar)
         bar.stop()
         say(f"generation {described(made)}; {decimal(archive.copied_bytes)} copied")
-        if calls is None:
-            say(OF_STOPPED_NODES)
-        if made.missing:
-            raise CommandRefused(
-                f"missing or damaged in these directories: {', '.join(made.missing)}. Everything else is in the "
-                "backup. Use the directories of other nodes, or give up damaged files with 'check DIR --set-aside'"
-            )
+        if stopped is not None:
+            report_rescue(stopped.findings, made, from_dir or (), dest)
         try:
             if calls is not None:
                 calls.call("backupStep", encode_step(BackupMade(0)), None)

@@ -1,18 +1,40 @@
 """Checks the directory of a stopped node, and sets damaged data files aside."""
 
+from collections.abc import Iterator, Sequence
+from contextlib import closing
 from pathlib import Path
 
+from iotdb_cluster.backup.rescue.findings import rows_of_file
 from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
-from iotdb_cluster.controllers.startup.group_maker import log_of
-from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.controllers.startup.group_maker import (
+    bootstrap_in_log,
+    last_dropped,
+    log_of,
+    store_directory,
+    stored_image,
+)
+from iotdb_cluster.controllers.startup.log_end import check_log_end
+from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.logstore.check import Finding, check_directory
 from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.logstore.group_log import RecoveredGroup
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.logstore.journal_reader import read_journal
+from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
-from iotdb_cluster.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, rescue_advice, set_aside_advice
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
+from iotdb_cluster.types.precision import Precision
+
+Logs = dict[GroupId, RecoveredGroup]
+
+_REPAIRED_BY_OTHERS = "other nodes have its points; start the node, and it is repaired"
+
+_AFTER_SETTING_ASIDE = (
+    "next: pause 'backup --keep', 'publish' and the senders of pipes, because they could replace the last copy of "
+    "these rows. Then start the node. If a backup has the rows, 'iotdb-cluster restore BACKUP --merge' adds them"
+)
 
 
 def check_node(directory: Path) -> list[Finding]:
@@ -28,29 +50,96 @@ def check_node(directory: Path) -> list[Finding]:
         raise CommandRefused(f"{directory}: the node runs; stop it first")
     disk = RealDisk(directory, read_only=True)
     findings = check_directory(disk)
-    for header in disk.list_directory("data"):
-        findings += [Finding(each.path, each.offset, each.what) for each in damage_in(disk, f"data/{header}")]
-    return findings if any(finding.is_damage for finding in findings) else findings + _upgrade_notes(disk)
+    logs = _readable_logs(disk)
+    if not any(finding.is_damage for finding in findings):
+        findings += _lost_end(disk, logs)
+    stores = {f"data/{header}": 0 for header in disk.list_directory("data")}
+    stores |= {store_directory(NodeId(group)): last_dropped(log.snapshot) for group, log in _of_data(logs).items()}
+    for store, at_least in stores.items():
+        findings += [Finding(each.path, each.offset, each.what) for each in damage_in(disk, store, at_least)]
+    return findings if any(finding.is_damage for finding in findings) else findings + _upgrade_notes(disk, logs)
 
 
-def _upgrade_notes(disk: RealDisk) -> list[Finding]:
+def _readable_logs(disk: RealDisk) -> Logs:
+    """Empty if the log is damaged, which `check_directory` reports."""
+    try:
+        return {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
+    except Corruption:
+        return {}
+
+
+def _of_data(logs: Logs) -> Logs:
+    return {group: log for group, log in logs.items() if group != META_GROUP and log.present}
+
+
+def _lost_end(disk: RealDisk, logs: Logs) -> Iterator[Finding]:
+    if identity := IdentityStore(disk).load():
+        try:
+            check_log_end(disk, identity, read_manifests(disk), logs)
+        except Corruption as damage:
+            yield Finding(damage.path, damage.offset, damage.what)
+
+
+def _upgrade_notes(disk: RealDisk, logs: Logs) -> list[Finding]:
     """Say if the next start converts the directory. Raises `StartRefused` if it cannot, as that start would."""
     manifests, identity = read_manifests(disk), IdentityStore(disk).load()
     if identity is None or supports(identity.format, Feature.CONVERTED_DIRECTORIES):
         return []
-    logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
     note = Finding("data", 0, "it has format 1. The next start converts it, which cannot be undone", is_damage=False)
     return [note] if has_format_1(manifests, logs) else []
 
 
-def set_damaged_aside(directory: Path) -> list[DataFile]:
-    """Let a node start without its damaged data files, if nobody else has their points; raises `CommandRefused`."""
-    disk = RealDisk(directory)
+def advice_for(directory: Path, findings: Sequence[Finding]) -> str:
+    """What to do about the damage that `check_node` has found."""
+    if _is_unfit(directory):
+        return f"do what the line about {IDENTITY_FILE} says"
+    paths = [finding.path for finding in findings if finding.is_damage]
+    if all(path.startswith("data/") for path in paths) and _has_replicas(directory):
+        return _REPAIRED_BY_OTHERS
+    return (set_aside_advice if _is_only_in_data_files(findings) else rescue_advice)(str(directory))
+
+
+def _is_unfit(directory: Path) -> bool:
+    """True if the node has stopped for good. It may hold writes that its replicas lack, and has stored the remedy."""
     try:
-        for group, log in read_journal(disk, "raft").groups.items():
-            membership = log_of(log.recovered()).membership
-            if membership is not None and len(membership.all_voters) > 1 and group != META_GROUP:
-                raise CommandRefused(f"{directory}: other nodes have its points; start the node, and it is repaired")
-        return [file for header in disk.list_directory("data") for file in set_aside(disk, f"data/{header}")]
-    finally:
-        disk.close()
+        identity = IdentityStore(RealDisk(directory, read_only=True)).load()
+    except Corruption:
+        return False
+    return identity is not None and identity.unfit is not None
+
+
+def _has_replicas(directory: Path) -> bool:
+    logs = _of_data(_readable_logs(RealDisk(directory, read_only=True)))
+    memberships = [log_of(log).membership for log in logs.values()]
+    return any(membership is not None and len(membership.all_voters) > 1 for membership in memberships)
+
+
+def _is_only_in_data_files(findings: Sequence[Finding]) -> bool:
+    return all(finding.path.endswith(DATA_FILE_SUFFIX) for finding in findings if finding.is_damage)
+
+
+def set_damaged_aside(directory: Path, findings: Sequence[Finding]) -> list[str]:
+    """Let a node start without its damaged data files, and describe the loss. `findings` are those of `check_node`.
+
+    Raises `CommandRefused` if other nodes have the points. It changes nothing if the node would not start anyway.
+    """
+    if not _is_only_in_data_files(findings):
+        return ["nothing is set aside, because that helps only if all damage is in data files"]
+    if _has_replicas(directory):
+        raise CommandRefused(f"{directory}: {_REPAIRED_BY_OTHERS}")
+    with closing(RealDisk(directory)) as disk:
+        files = [file for header in disk.list_directory("data") for file in set_aside(disk, f"data/{header}")]
+        precision = _precision(disk)
+    lines: list[str] = []
+    for file in files:
+        lines.append(
+            f"set aside: {file.directory_path} with {file.rows} rows of {file.database}, now in {directory}/damaged"
+        )
+        lines.append(f"lost: {rows_of_file(file, precision)}")
+    return [*lines, _AFTER_SETTING_ASIDE] if lines else []
+
+
+def _precision(disk: RealDisk) -> Precision:
+    image = stored_image(MetaSnapshotFile(disk))
+    bootstrap = bootstrap_in_log(_readable_logs(disk).get(META_GROUP)) if image is None else image.state.bootstrap
+    return Precision.MS if bootstrap is None else bootstrap.precision

@@ -290,7 +290,7 @@ def check(
     open the directory.
     """
     # The import takes a tenth of a second, which other commands need not wait for.
-    from iotdb_cluster.cli.check import check_node, set_damaged_aside
+    from iotdb_cluster.cli.check import advice_for, check_node, set_damaged_aside
 
     try:
         findings = check_node(directory)
@@ -298,10 +298,8 @@ def check(
         say(f"{directory}: {refusal}")
         raise typer.Exit(2) from refusal
     if without_damaged:
-        for file in set_damaged_aside(directory):
-            say(
-                f"set aside: {file.directory_path} with {file.rows} rows of {file.database}, now in {directory}/damaged"
-            )
+        for line in set_damaged_aside(directory, findings):
+            say(line)
         findings = check_node(directory)
     for finding in findings:
         kind = "damaged" if finding.is_damage else "note"
@@ -309,6 +307,7 @@ def check(
     damaged = sum(finding.is_damage for finding in findings)
     say(f"{directory}: {damaged} damaged" if damaged else f"{directory}: nothing is damaged")
     if damaged:
+        say(f"next: {advice_for(directory, findings)}")
         raise typer.Exit(1)
 
 

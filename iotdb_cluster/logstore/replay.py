@@ -77,6 +77,9 @@ class _GroupReplay:
         log.place([entry for entry, _ in placed], [sequence for _, sequence in placed])
         return log
 
+    def entries(self) -> list[Entry]:
+        return [self._entries[index][0] for index in sorted(self._entries)]
+
     def _forget(self, upto: LogIndex) -> None:
         if upto >= self._last:
             self._entries, self._first, self._last = {}, upto + 1, upto
@@ -116,6 +119,10 @@ class Replay:
             if replay is None:
                 replay = self._groups[record.group] = _GroupReplay()
             replay.apply(record, sequence)
+
+    def unfinished(self) -> dict[GroupId, tuple[GroupBase, list[Entry]]]:
+        """The base and the entries of each group, without a check that they are complete."""
+        return {group: (replay.base, replay.entries()) for group, replay in sorted(self._groups.items())}
 
     def finish(self, use: SegmentUse) -> dict[GroupId, GroupLog]:
         """All groups in ascending order. `use` counts the bytes they need."""

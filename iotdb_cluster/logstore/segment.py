@@ -168,6 +168,23 @@ def read_segment(path: str, data: bytes, sequence: int) -> SegmentScan:
     return SegmentScan(header, tuple(batches), end, torn)
 
 
+def intact_batches(data: bytes, sequence: int) -> Iterator[Batch]:
+    """For a rescue: each batch that names this segment and its own position, and whose records have their checksum.
+
+    The checksum of a batch's header is not compared, because it depends on the segment's header, which may be lost.
+    """
+    position = 0
+    while 0 <= (position := data.find(_BATCH_MAGIC, position)) <= len(data) - BATCH_HEADER_BYTES:
+        _, *place, length, durable_to, needed_from, _, body_checksum, checksum = _BATCH.unpack_from(data, position)
+        start = position + BATCH_HEADER_BYTES
+        end = start + length
+        if place == [sequence, position] and end <= len(data) and crc32(memoryview(data)[start:end]) == body_checksum:
+            yield Batch(position, start, end, durable_to, needed_from, checksum)
+            position = end
+        else:
+            position += 1
+
+
 def _read_header(path: str, data: bytes, sequence: int) -> SegmentHeader:
     if len(data) < SEGMENT_HEADER_BYTES:
         raise Corruption(path, len(data), "the segment's header is cut off")

@@ -349,7 +349,7 @@ def test_a_restore_that_was_dropped_and_begun_again_cannot_finish(server, other,
     assert [] == other.sql("SHOW DATABASES")
 
 
-def test_a_damaged_file_of_a_stopped_node_costs_only_its_database(server, other, dest):
+def test_a_damaged_file_of_a_stopped_node_costs_only_its_rows(server, other, dest):
     fill_plant(server)
     with server.session() as session:
         session.insert_tablet("root.z.d", ["v"], ["DOUBLE"], range(200_000), [np.random.default_rng(1).random(200_000)])
@@ -361,7 +361,7 @@ def test_a_damaged_file_of_a_stopped_node_costs_only_its_database(server, other,
 
     done = command("backup", dest, "--from-dir", server.node.directory)
 
-    assert (1, True) == (done.status, "directories: root.z." in done.err)
+    assert (1, True) == (done.status, "lost: 200000 rows of root.z from 1970" in done.out)
     other.run("restore", dest)
     assert before == other.content("root.plant")
 
@@ -379,7 +379,7 @@ def test_another_directory_replaces_one_with_a_damaged_file(server, other, dest,
 
     done = command("backup", dest, "--from-dir", server.node.directory, "--from-dir", intact)
 
-    assert (0, True) == (done.status, "is left out" in done.err), done.err
+    assert (0, True) == (done.status, f"damaged: {server.node.directory}/data" in done.err), done.err
     other.run("restore", dest)
     assert before == other.content("root.plant")
     assert [(200_000,)] == other.sql("SELECT count(v) FROM root.z.d")

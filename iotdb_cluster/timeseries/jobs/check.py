@@ -1,6 +1,6 @@
 """Finds damage in a group's directory, and sets damaged data files aside."""
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import replace
 
 from iotdb_cluster.errors import Corruption, MalformedInput
@@ -71,11 +71,11 @@ def damage_in(disk: Disk, directory: str, at_least: LogIndex = 0) -> Iterator[Co
         load_schema(disk, directory, manifest.schema)
     except Corruption as error:
         yield error
-    for _, damage in _damaged_files(disk, directory, manifest):
+    for _, damage in damaged_files(disk, directory, manifest):
         yield damage
 
 
-def _damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tuple[DataFile, Corruption]]:
+def damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tuple[DataFile, Corruption]]:
     for file in manifest.files:
         try:
             verify_file(disk, f"{directory}/{file.directory_path}", file)
@@ -91,15 +91,19 @@ def set_aside(disk: Disk, directory: str) -> list[DataFile]:
     Only for a group of one member. Others would have points that this one lacks.
     """
     manifest = current_manifest(disk, directory)
-    damaged = [file for file, _ in _damaged_files(disk, directory, manifest)]
+    damaged = [file for file, _ in damaged_files(disk, directory, manifest)]
     for file in damaged:
         path = f"{directory}/{file.directory_path}"
         if disk.exists(path):
             disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
     if damaged:
-        databases = [
-            replace(database, files=tuple(file for file in database.files if file not in damaged))
-            for database in manifest.databases
-        ]
-        save_manifest(disk, directory, replace(manifest, databases=tuple(databases)))
+        save_manifest(disk, directory, without_files(manifest, damaged))
     return damaged
+
+
+def without_files(manifest: Manifest, gone: Container[DataFile]) -> Manifest:
+    databases = [
+        replace(database, files=tuple(file for file in database.files if file not in gone))
+        for database in manifest.databases
+    ]
+    return replace(manifest, databases=tuple(databases))

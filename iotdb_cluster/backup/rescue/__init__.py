@@ -1,0 +1,1 @@
+"""Reads the directories of stopped nodes, also damaged ones (docs/internals/storage.md, "The rescue")."""

@@ -1,0 +1,183 @@
+"""Applies log entries to a store that lacks the effects of some earlier ones.
+
+A node would refuse a write whose series, database or slot it does not know. Here, the entry that created them may be
+lost. So a write creates what it needs, and in case of doubt, points stay.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cached_property
+
+from iotdb_cluster.backup.rescue.logged_writes import SeriesKey, filled_columns, fitting_types, last_types, plan_in
+from iotdb_cluster.backup.rescue.store_copy import StoreCopy
+from iotdb_cluster.columns.blocks import block_of, rows_of
+from iotdb_cluster.columns.tablets import block_of_tablet, names_of
+from iotdb_cluster.datagroup.entries import RoutedPlan, decode_entry
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.metagroup.state import MetaState
+from iotdb_cluster.partition.moves import Adoption, MoveStep
+from iotdb_cluster.payloads.moves import GroupStep
+from iotdb_cluster.types.block import Block, database_runs
+from iotdb_cluster.types.buckets import Buckets, bucket_of
+from iotdb_cluster.types.entries import CloseFile, Entry
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
+from iotdb_cluster.types.plans import (
+    BlockListPlan,
+    BlockPlan,
+    CreateSeriesPlan,
+    CreateTimeseriesPlan,
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    InsertPlan,
+    Plan,
+    SetStorageGroupPlan,
+    TabletPlan,
+)
+from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.write_rules import V2020_WRITES
+
+
+class LenientReplay:
+    """`entries` are all that will be applied. A database of an unknown generation has `OLD_GENERATION`."""
+
+    def __init__(self, copy: StoreCopy, entries: Sequence[Entry], state: MetaState) -> None:
+        self._copy = copy
+        self._store = copy.store
+        self._entries = entries
+        self._state = state
+        self.guessed_series: list[str] = []
+        """The series whose type follows only from texts."""
+        self.replaced_series: list[str] = []
+        """The series that a lost entry had deleted, as later writes of another type show."""
+        self.refusals: list[str] = []
+        """Why writes were refused, in whole or in part. The node may have refused them, too."""
+
+    def apply(self, entry: Entry) -> None:
+        self._store.mark_applied(entry.id)
+        change = decode_entry(entry)
+        if isinstance(change, RoutedPlan):
+            self._apply_plan(change.plan, max(change.generations, default=OLD_GENERATION))
+        elif isinstance(change, GroupStep):
+            # The other steps delete the points of slots, and these are uncertain.
+            # A store without a context has taken all files of its directory, including those of moves.
+            if change.kind is MoveStep.INSTALL and self._store.context:
+                self._copy.apply(entry)
+        elif change is not None and not isinstance(change, Adoption | CloseFile):
+            self._apply_plan(change, OLD_GENERATION)
+
+    def _apply_plan(self, plan: Plan, generation: Generation) -> None:
+        if isinstance(plan, InsertPlan | TabletPlan | BlockPlan | BlockListPlan):
+            try:
+                self._write(plan)
+            except RequestError as refusal:
+                self.refusals.append(refusal.message)
+        else:
+            # Such a plan holds no points. It fails if its effect is there already, or if its series is unknown.
+            with suppress(RequestError):
+                self._change(plan, generation)
+
+    def _change(self, plan: Plan, generation: Generation) -> None:
+        match plan:
+            case CreateSeriesPlan(database):
+                self._create_database(database)
+            case CreateTimeseriesPlan(path):
+                self._database_of(path)
+            case DeletePlan() | DeleteTimeseriesPlan() | DeleteStorageGroupPlan() | ExpirePlan():
+                if any(self._is_newer(path, generation) for path in self._copy.slots.databases_met(plan.path)):
+                    return
+        self._store.apply(self._store.applied, plan, generation=generation)
+
+    def _is_newer(self, database: str, generation: Generation) -> bool:
+        """True if the store may hold a later generation of a database. A late deletion must not affect that one."""
+        if self._last_creations.get(database, 0) > self._store.applied.index:
+            return (self._store.generation_of(database) or OLD_GENERATION) > generation
+        known = (self._store.generation_of(database), self._state.generation_of(database))
+        return any(each is not None and each > generation for each in known)
+
+    @cached_property
+    def _last_creations(self) -> dict[str, LogIndex]:
+        plans = ((plan_in(entry), entry.index) for entry in self._entries)
+        return {plan.path: index for plan, index in plans if isinstance(plan, SetStorageGroupPlan)}
+
+    # -- writes
+
+    def _write(self, plan: InsertPlan | TabletPlan | BlockPlan | BlockListPlan) -> None:
+        if isinstance(plan, InsertPlan):
+            self._write_row(plan)
+        elif isinstance(plan, TabletPlan):
+            self._write_block(block_of_tablet(plan))
+        else:
+            if plan.database != ROOT:
+                self._create_database(plan.database)
+            for block in plan.blocks:
+                self._write_block(block)
+
+    def _write_row(self, row: InsertPlan) -> None:
+        device, names = names_of(row)
+        for name in names:
+            if self._store.find(series_path(device, name)) is None:
+                data_type = self._last_types.get((device, name))
+                if data_type is None:
+                    data_type = self._fitting_types.get((device, name), DataType.TEXT)
+                    self.guessed_series.append(series_path(device, name))
+                self._create_series(device, V2020_WRITES.new_series(name, data_type))
+        self._run(row)
+
+    def _write_block(self, block: Block) -> None:
+        """Write a block database by database, so that a refused row costs no other."""
+        if not self._store.has_series(BlockPlan(ROOT, block)):
+            for device, column in filled_columns(block):
+                if column.data_type is not None:
+                    self._provide_series(device, block.rules.new_series(column.name, column.data_type, column.props))
+        for database, first, end in database_runs(block.devices, self._database_of):
+            is_whole = end - first == len(block.devices)
+            own = block if is_whole else block_of(rows_of(block, block.devices).of_devices(first, end))
+            try:
+                self._run(BlockPlan(database or ROOT, own))
+            except RequestError as refusal:
+                self.refusals.append(refusal.message)
+
+    def _provide_series(self, device: str, measurement: Measurement) -> None:
+        """Create a missing series. One of another type gives way only to the type of the last write."""
+        path = series_path(device, measurement.name)
+        known = self._store.find(path)
+        if known is not None:
+            is_last_type = self._last_types.get((device, measurement.name)) is measurement.data_type
+            if known.data_type is measurement.data_type or not is_last_type:
+                return
+            self.replaced_series.append(path)
+            self._run(DeleteTimeseriesPlan(path), frozenset({bucket_of(device)}))
+        self._create_series(device, measurement)
+
+    @cached_property
+    def _last_types(self) -> dict[SeriesKey, DataType | None]:
+        return last_types(self._entries)
+
+    @cached_property
+    def _fitting_types(self) -> dict[SeriesKey, DataType]:
+        return fitting_types(self._entries)
+
+    def _create_series(self, device: str, measurement: Measurement) -> None:
+        self._run(CreateSeriesPlan(self._database_of(device), (device,), (measurement,), is_copy=True))
+
+    def _database_of(self, path: str) -> str:
+        """The database of a device or series. If nothing names one, it is the first level below the root."""
+        database = self._copy.slots.owner(path) or self._state.claimed_database_of(path) or ".".join(nodes_of(path)[:2])
+        self._create_database(database)
+        return database
+
+    def _create_database(self, path: str) -> None:
+        """Create a missing database. If the meta group has it, those above or below it had been dropped."""
+        if self._store.has_database(path):
+            return
+        if path in self._state.databases:
+            nested = [other for other in self._store.databases() if is_prefix(other, path) or is_prefix(path, other)]
+            self._store.release_databases(self._store.applied, nested)
+        self._run(SetStorageGroupPlan(path))
+
+    def _run(self, plan: Plan, buckets: Buckets | None = None) -> None:
+        self._store.apply(self._store.applied, plan, buckets)

@@ -1,0 +1,174 @@
+"""What `backup --from-dir` saves of a damaged directory, and what it says."""
+
+import errno
+import shutil
+
+import numpy as np
+import pytest
+
+from iotdb_cluster.errors import StorageFailure
+from iotdb_cluster.logstore.disk import RealDisk
+from tests.backup.conftest import Server, command, fill_plant
+from tests.damage.advice import brought_back
+from tests.damage.faults import cut, flip, remove
+from tests.damage.history import points_of
+from tests.nodes.rig import new_nodes, one_node, running
+
+pytestmark = pytest.mark.slow
+
+
+def only(server, pattern):
+    (path,) = server.node.directory.glob(pattern)
+    return path
+
+
+def flip_at(path, content):
+    path.write_bytes(path.read_bytes().replace(content, content.swapcase(), 1))
+
+
+def test_damage_in_a_batch_that_a_flush_has_covered_costs_nothing(server):
+    server.sql("INSERT INTO root.old.d(time, note) VALUES (1, 'covered')")
+    fill_plant(server)
+    server.sql("CREATE USER reader 'a secret'")
+    before = server.content("root.plant"), points_of(server), server.sql("LIST USER")
+    server.node.stop()
+    flip_at(only(server, "raft/*.log"), b"covered")
+    with brought_back(server.node) as said:
+        assert before == (server.content("root.plant"), points_of(server), server.sql("LIST USER"))
+    assert "lost:" not in said and "uncertain:" not in said
+
+
+def test_a_lost_write_is_named_by_the_write_before_it(server):
+    notes = ("first", "second", "third")
+    server.sql(*(f"INSERT INTO root.a.d(time, note) VALUES ({at}000, '{note}')" for at, note in enumerate(notes, 1)))
+    server.node.stop()
+    flip_at(only(server, "raft/*.log"), b"second")
+    with brought_back(server.node) as said:
+        assert ["first", "third"] == list(points_of(server).values())
+    assert (
+        "lost: 1 of the writes and other changes in root.a after the write of the timestamp 1970-01-01T00:00:01" in said
+    )
+
+
+def test_without_the_manifest_series_keep_their_properties_and_databases_their_ttl(server):
+    fill_plant(server)
+    server.sql("SET TTL TO root.plant 36500d")
+    before = server.content("root.plant"), server.sql("SHOW ALL TTL")
+    server.node.stop()
+    remove(only(server, "data/*/manifest"))
+    with brought_back(server.node) as said:
+        assert before == (server.content("root.plant"), server.sql("SHOW ALL TTL"))
+    assert "deleted series may return in root.plant" in said
+
+
+def test_without_the_schema_deleted_points_stay_deleted(server):
+    fill_plant(server)
+    server.sql("DELETE TIMESERIES root.plant.oven.day, root.plant.oven.photo", "FLUSH")
+    before = points_of(server)
+    server.node.stop()
+    flip(only(server, "data/*/schema-*"), 0.5)
+    assert "nothing is set aside" in command("check", server.node.directory, "--set-aside").out
+    with brought_back(server.node) as said:
+        assert before == points_of(server)
+    assert "lost: the schema of root.plant, but no point" in said
+
+
+@pytest.mark.parametrize("fault", [cut, remove])
+def test_the_data_files_alone_are_enough(server, fault):
+    """A card that ignores syncs leaves several empty files after a power cut. And people delete logs to make room."""
+    for value in (1, 2):
+        server.sql(f"INSERT INTO root.a.d(time, s) VALUES (0, {value}), ({value}, {value})", "FLUSH")
+    before = points_of(server)
+    server.node.stop()
+    for pattern in ("identity", "raft/*.log", "data/*/manifest", "data/*/schema-*"):
+        fault(only(server, pattern), 0)
+    with brought_back(server.node) as said:
+        assert before == points_of(server)
+    assert "root.a may be missing after the last flush" in said
+
+
+def test_a_log_that_ends_before_the_files_refuses_the_start(server):
+    """The node would not know the database, and its status would advise to drop it."""
+    server.sql("INSERT INTO root.later.d(time, s) VALUES (1, 1)", "FLUSH")
+    server.node.stop()
+    segment = only(server, "raft/*.log")
+    segment.write_bytes(segment.read_bytes().partition(b"root.later")[0])
+    with brought_back(server.node):
+        assert {("root.later.d.s", 1): 1} == points_of(server)
+
+
+def test_without_data_files_the_unit_of_time_follows_from_the_timestamps(tmp_path):
+    with one_node(tmp_path, timestamp_precision="us") as node:
+        server = Server(node.client_address, node)
+        server.sql("INSERT INTO root.a.d(time, s) VALUES (1700000000000001, 1)")
+    with running([node]):
+        server.sql("INSERT INTO root.a.d(time, s) VALUES (1700000000000002, 2)")
+    remove(min(node.directory.glob("raft/*.log")))
+    with brought_back(node) as said:
+        assert {("root.a.d.s", 1700000000000002): 2} == points_of(server)
+    assert "The timestamps look like us" in said
+
+
+@pytest.mark.parametrize("pattern", ["identity", "raft/*.log", "data/*/manifest", "data/*/schema-*"])
+def test_a_bad_sector_counts_as_damage(server, monkeypatch, pattern):
+    server.sql(f"INSERT INTO root.a.d(time, s) VALUES (1, '{'long' * 2_000}')", "FLUSH")
+    server.sql("INSERT INTO root.a.d(time, s) VALUES (2, 'only in the log')")
+    before = points_of(server)
+    server.node.stop()
+    unreadable, read = only(server, pattern).stat().st_ino, RealDisk.read
+
+    def failing_read(disk, path, offset=0, length=None):
+        if offset == 0 and (disk.root / path).stat().st_ino == unreadable:
+            raise StorageFailure("read", path) from OSError(errno.EIO, "Input/output error")
+        return read(disk, path, offset, length)
+
+    monkeypatch.setattr(RealDisk, "read", failing_read)
+    with brought_back(server.node) as said:
+        assert (True, before) == (said is not None, points_of(server))
+
+
+def test_a_rescue_with_losses_saves_the_other_files_and_removes_no_earlier_backup(server, tmp_path):
+    with server.session() as session:
+        session.insert_tablet("root.z.d", ["v"], ["DOUBLE"], range(200_000), [np.random.default_rng(1).random(200_000)])
+    server.sql("FLUSH")
+    large = only(server, "data/*/root.z/*.parquet")
+    server.sql("INSERT INTO root.z.d(time, v) VALUES (300000, 1)", "FLUSH")
+    server.run("backup", "nightly")
+    server.node.stop()
+    flip(large, 0.1)
+    remove(max((tmp_path / "nightly").rglob("*.parquet"), key=lambda path: path.stat().st_size))
+    done = command("backup", "nightly", "--from-dir", server.node.directory, "--keep", 1)
+    assert (1, True) == (done.status, "lost: 200000 rows of root.z" in done.out)
+    assert 2 == len(command("backup", "nightly", "--list").out.splitlines())
+    assert {("root.z.d.v", 300_000): 1} == restored_points(tmp_path, "nightly")
+
+
+def restored_points(tmp_path, backup):
+    with one_node(tmp_path / "new") as node:
+        server = Server(node.client_address, node)
+        server.run("restore", backup)
+        return points_of(server)
+
+
+def test_a_damaged_directory_with_later_writes_than_an_undamaged_one_is_named(server, tmp_path):
+    fill_plant(server)
+    server.node.stop()
+    older = shutil.copytree(server.node.directory, tmp_path / "older")
+    with running([server.node]):
+        server.sql("INSERT INTO root.plant.press(time, force) VALUES (9, 9)")
+    flip(only(server, "data/*/manifest"), 0.5)
+    done = command("backup", "rescued", "--from-dir", older, "--from-dir", server.node.directory)
+    assert (1, True) == (done.status, f"the damaged {server.node.directory} has later entries" in done.out)
+
+
+def test_nodes_without_replicas_are_rescued_together_although_each_is_damaged(tmp_path):
+    with running(new_nodes(tmp_path, 3, replica_num=1)) as nodes:
+        server = Server(nodes[0].client_address)
+        server.sql("CREATE DATABASE root.wide WITH DATA_REGION_GROUP_NUM=3")
+        for time in (1, 2):
+            server.sql("FLUSH", *(f"INSERT INTO root.wide.d{at}(time, s) VALUES ({time}, {at})" for at in range(20)))
+        before = points_of(server)
+    for node, pattern in zip(nodes, ("raft/*.log", "data/*/manifest", "data/*/schema-*"), strict=True):
+        flip(next(node.directory.glob(pattern)), 0.01)
+    command("backup", "rescued", *(word for node in nodes for word in ("--from-dir", node.directory)))
+    assert before == restored_points(tmp_path, "rescued")
