@@ -7,7 +7,7 @@ import numpy as np
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times
-from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan, RowLimit
+from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, SCAN_MAX_LIMIT, DeviceScan, RowLimit
 
 _LEAST_OFFER = 16
 """A page costs some work for each device of its request, even if few fit. So their number follows the pages."""
@@ -66,8 +66,9 @@ class ScanProgress:
         self._remainders = [each for each in self._remainders if len(each.positions)]
         offer = 2 * (int(places[-1]) + 1) if is_full else _GROWTH * self._offer
         self._offer = min(SCAN_MAX_DEVICES, max(_LEAST_OFFER, offer))
-        if self._scan.limit is not None and self.has_more:
-            self._narrow(self._scan.limit, page.times)
+        limit = self._scan.limit
+        if limit is not None and limit.count <= SCAN_MAX_LIMIT and self.has_more:
+            self._narrow(limit, page.times)
         return read
 
     def _narrow(self, limit: RowLimit, times: Times) -> None:

@@ -16,6 +16,9 @@ SCAN_MAX_TESTS = 1_024
 SCAN_MAX_PARTIALS = 16_384
 """The most partial aggregates in one request."""
 
+SCAN_MAX_LIMIT = 1 << 20
+"""A greater limit has no effect, because the search keeps a time in memory for each of its rows."""
+
 LOW_BITS = 32
 """The exact sum of integers is `(SUM_HIGH << LOW_BITS) + SUM_LOW`."""
 

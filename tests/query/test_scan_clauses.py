@@ -1,5 +1,6 @@
 """Scans with conditions, limits and aggregates agree with the model, and read only what their answer needs."""
 
+import math
 from dataclasses import replace
 from random import Random
 
@@ -7,17 +8,31 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.columns.scan_progress import ScanProgress
+from iotdb_cluster.errors import MalformedInput, ValueRefused
 from iotdb_cluster.payloads.device_scans import decode_scan, encode_scan
 from iotdb_cluster.payloads.devices import decode_page, encode_page
 from iotdb_cluster.query.functions import windows
 from iotdb_cluster.query.scan import aggregate_pages, store_pages
 from iotdb_cluster.query.scan.scan_checks import check_scan
 from iotdb_cluster.query.scan.store_pages import page_of_store
+from iotdb_cluster.timeseries.parquet.reader import FileReader
 from iotdb_cluster.timeseries.read import chunks, page_reader
+from iotdb_cluster.timeseries.read.chunks import FileSource
 from iotdb_cluster.timeseries.read.page_reader import PageLimits
-from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.devices import (
+    Aggregation,
+    DeviceScan,
+    MeasurementTest,
+    Partial,
+    PartialFunction,
+    RowChoice,
+    RowLimit,
+)
+from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.schema import DataType
 from tests.timeseries.scan_oracle import check_answer, rows_in, with_random_clauses
+from tests.timeseries.timeseries_model import create, tablet
 from tests.timeseries.world import DEVICES, NAMES, TIMES, World
 
 EVER = min(TIMES), max(TIMES)
@@ -73,3 +88,127 @@ def test_scans_with_clauses_agree_with_the_model(seed, monkeypatch):
         monkeypatch.setattr(page_reader, "_TESTED_PAGES", (1, 2))
         monkeypatch.setattr(aggregate_pages, "READ_PER_PAGE_CELL", 1)
     QueriedWorld(Random(seed)).run(steps=80)
+
+
+# ---- what is read
+
+LOAD, HEAT = ("load", DataType.INT64), ("heat", DataType.DOUBLE)
+MACHINES = [f"root.a.m{number}" for number in range(4)]
+EVERYTHING = DeviceScan(MACHINES, None, *EVER, RowChoice.ALL)
+
+
+def aggregated(*partials, **options):
+    return replace(EVERYTHING, aggregation=Aggregation([0, 0, 1, 1], partials, **options))
+
+
+def flush(world):
+    world.begin_flush()
+    while world.job is not None:
+        world.go_on()
+
+
+@pytest.fixture
+def history():
+    """Eight files of four times each, with a row group for each device. Values grow with the time and the device."""
+    world = World(Random(0))
+    for device in MACHINES:
+        for name, data_type in (LOAD, HEAT):
+            world.write(create(f"{device}.{name}", data_type))
+    for first in range(0, 32, 4):
+        times = list(range(first, first + 4))
+        for number, device in enumerate(MACHINES):
+            values = [100 * number + time for time in times]
+            world.write(tablet(device, {"load": (LOAD[1], values), "heat": (HEAT[1], [*map(float, values)])}, times))
+        flush(world)
+    return world
+
+
+@pytest.mark.parametrize(
+    ("scan", "file_count", "row_group_count"),
+    [
+        (EVERYTHING, 8, 32),
+        (replace(EVERYTHING, limit=RowLimit(5, is_newest=True)), 1, 4),
+        (replace(EVERYTHING, limit=RowLimit(17, is_newest=False)), 2, 8),
+        (replace(EVERYTHING, condition=((MeasurementTest("heat", CompareOp.GT, 330),),)), 8, 1),
+        (replace(EVERYTHING, rows=RowChoice.NEWEST, condition=((MeasurementTest("heat"),),)), 1, 4),
+        (aggregated(), 1, 0),
+        (aggregated(Partial(PartialFunction.COUNT)), 8, 0),
+        (aggregated(Partial(PartialFunction.FIRST, HEAT)), 1, 0),
+        (aggregated(Partial(PartialFunction.SUM_HIGH, LOAD), Partial(PartialFunction.SUM_LOW, LOAD), width=8), 8, 0),
+    ],
+)
+def test_a_scan_reads_only_the_indexes_and_row_groups_that_it_needs(
+    history, scan, file_count, row_group_count, monkeypatch
+):
+    parts_of, whole_columns = FileSource.parts_of, FileReader.whole_columns
+    files, row_groups = set(), set()
+
+    def noting_row_groups(reader, row_group, keys, *, keep):
+        row_groups.add((reader.file.name, row_group))
+        return whole_columns(reader, row_group, keys, keep=keep)
+
+    monkeypatch.setattr(FileSource, "parts_of", lambda file, names: files.add(file.min_time) or parts_of(file, names))
+    monkeypatch.setattr(FileReader, "whole_columns", noting_row_groups)
+    check_answer(scan, rows_of(history.model), answer_of(history.store, scan))
+    assert (file_count, row_group_count) == (len(files), len(row_groups))
+
+
+def test_a_condition_sees_the_cells_of_a_row_from_a_file_and_from_memory_together(history):
+    history.write(tablet(MACHINES[0], {"heat": (HEAT[1], [999.0])}, [5]))
+    history.write(tablet(MACHINES[3], {"heat": (HEAT[1], [0.0])}, [31]))
+    scan = replace(EVERYTHING, condition=((MeasurementTest("heat", CompareOp.GT, 330),),))
+    assert [(MACHINES[0], 5, {LOAD: 5, HEAT: 999.0})] == answer_of(history.store, scan)
+
+
+@pytest.mark.parametrize("op", CompareOp)
+@pytest.mark.parametrize("odd", [math.nan, -math.nan, -0.0])
+def test_statistics_hide_no_value_that_a_plain_minimum_and_maximum_would_miss(history, op, odd):
+    history.write(tablet(MACHINES[1], {"heat": (HEAT[1], [7.0, odd, 7.0])}, [40, 41, 42]))
+    flush(history)
+    for constant in (7, 0, 900.5, math.nan):
+        scan = replace(EVERYTHING, first=40, condition=((MeasurementTest("heat", op, constant),),))
+        check_answer(scan, rows_of(history.model), answer_of(history.store, scan))
+
+
+def test_devices_without_rows_are_not_opened(history, monkeypatch):
+    open_devices, opened = history.store.open_devices, []
+    monkeypatch.setattr(
+        history.store, "open_devices", lambda own, count: opened.extend(own) or open_devices(own, count)
+    )
+    scan = replace(EVERYTHING, devices=[*[f"root.a.gone{number}" for number in range(300)], *MACHINES])
+    check_answer(scan, rows_of(history.model), answer_of(history.store, scan))
+    assert ["root.a.gone0", *MACHINES] == opened
+
+
+# ---- bad requests
+
+
+@pytest.mark.parametrize(
+    ("scan", "cause"),
+    [
+        (replace(EVERYTHING, devices=[f"root.a.d{number}" for number in range(9_000)]), "ask for 1 to 8192"),
+        (replace(EVERYTHING, condition=((),) * 1_025), "1025 tests"),
+        (replace(EVERYTHING, condition=((),), rows=RowChoice.WITH_VALUES), "choose ALL or NEWEST"),
+        (replace(EVERYTHING, limit=RowLimit(0, is_newest=True)), "the limit 0"),
+        (replace(aggregated(), rows=RowChoice.NEWEST), "the rows NEWEST"),
+        (replace(aggregated(), resume=5), "a time to resume"),
+        (replace(aggregated(), devices=MACHINES[:3]), "3 ascending numbers"),
+        (replace(EVERYTHING, aggregation=Aggregation([0, 1, 0, 1], ())), "4 ascending numbers"),
+        (aggregated(width=-1), "the width -1"),
+        (aggregated(*[Partial(PartialFunction.COUNT)] * 16_385), "16385 aggregates"),
+        (aggregated(Partial(PartialFunction.SUM)), "SUM of rows"),
+        (aggregated(Partial(PartialFunction.LAST, ("", DataType.BOOLEAN))), "an empty name"),
+        (aggregated(Partial(PartialFunction.SUM_LOW, HEAT)), "SUM_LOW of DOUBLE"),
+    ],
+)
+def test_an_invalid_scan_is_refused(scan, cause):
+    with pytest.raises(ValueRefused, match=cause):
+        check_scan(decode_scan(encode_scan(scan)))
+
+
+def test_a_scan_that_is_cut_off_is_refused():
+    condition = ((MeasurementTest("heat", CompareOp.LT, 1.5), MeasurementTest("load")),)
+    data = encode_scan(replace(aggregated(Partial(PartialFunction.SUM, HEAT)), condition=condition))
+    for length in range(len(data)):
+        with pytest.raises(MalformedInput):
+            decode_scan(data[:length])

@@ -47,7 +47,9 @@ def with_random_clauses(random, scan, rows):
         case "newest":
             return replace(scan, rows=RowChoice.NEWEST)
         case "limit":
-            return replace(scan, limit=RowLimit(random.choice([1, 1, 2, 3, 9, 40]), is_newest=random.random() < 0.5))
+            return replace(
+                scan, limit=RowLimit(random.choice([1, 1, 2, 3, 9, 40, 2**62]), is_newest=random.random() < 0.5)
+            )
         case "aggregation":
             keys = [key for key, _ in random.choices(cells, k=random.randrange(4))]
             return replace(scan, aggregation=_random_aggregation(random, len(scan.devices), keys))

@@ -10,7 +10,7 @@ from iotdb_cluster.columns.values import TIME, Times
 from iotdb_cluster.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, NO_PARTS, WHOLE, Chunk, between
 from iotdb_cluster.timeseries.read.page_reader import PageLimits, PageReader
 from iotdb_cluster.timeseries.read.visible_cells import existing_rows
-from iotdb_cluster.types.devices import RowLimit
+from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 _ONE_NEWEST = RowLimit(1, is_newest=True)
@@ -28,6 +28,8 @@ class RowSearch:
 
     def range_of(self, limit: RowLimit) -> tuple[int, int]:
         """The first and the last time of the rows that a limit needs."""
+        if limit.count > SCAN_MAX_LIMIT:
+            return self._first, self._last
         ranking = _Ranking(limit)
         for span in self._reader.spans(self._first, self._last, newest_first=limit.is_newest):
             parts = self._reader.parts(*span)
