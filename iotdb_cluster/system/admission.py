@@ -18,6 +18,10 @@ LIGHT_CPU_S = 0.02
 WAIT_SHARE = 0.25
 """A request waits for at most this part of its timeout. The rest is for the work itself."""
 
+DELAYED_BYTES_PER_S = 10_000_000
+"""While a flush is behind, a large request is slowed down to this rate at most. So a stuck flush refuses nothing."""
+FLUSH_LOOK_S = 0.02
+
 RECENT_S = 600.0
 """An overload is over when no request was refused for so long."""
 
@@ -35,6 +39,8 @@ class Admission:
         self.peer_places = Places(place_count)
         """A query keeps its place while another node reads for it. With shared places, two nodes could deadlock."""
         self.timeout_ms = timeout_ms
+        self.is_flush_behind: Callable[[], bool] = lambda: False
+        """True while new points have filled their memory again before the running flush has ended."""
         self._of_thread = threading.local()
         self._guard = threading.Lock()
         self._refusal_count = 0
@@ -123,8 +129,17 @@ class Ticket:
         """The request is complete. Raises `Overloaded` if its client has left while it waited."""
         if self._share is not None:
             self._share.receives_since_s = inf
+            self._wait_for_flush(self._share.held_bytes)
         if self._waited_s:
             self._refuse_if_client_left()
+
+    def _wait_for_flush(self, size_bytes: int) -> None:
+        """Tablets arrive faster than a flush encodes them. Without this delay, their points would pile up in memory."""
+        left_s = min(self._patience_s() + self._waited_s, size_bytes / DELAYED_BYTES_PER_S)
+        ends_at_s = time.monotonic() + left_s
+        while self._admission.is_flush_behind() and time.monotonic() < ends_at_s:
+            time.sleep(FLUSH_LOOK_S)
+            self._waited_s += FLUSH_LOOK_S
 
     # -- CPU time
 

@@ -128,6 +128,11 @@ class GroupStore(StoreReads):
         return self._applied
 
     @property
+    def is_flush_behind(self) -> bool:
+        """True if a flush runs, and the points since its start have filled the memory again. For any thread."""
+        return self.memory_bytes > self._state.active_bytes > self.memtable_limit_bytes
+
+    @property
     def memory_bytes(self) -> int:
         """The approximate size of the points in memory, including those that are being flushed."""
         return self._state.active_bytes + self._state.frozen_bytes

@@ -128,6 +128,20 @@ def test_a_slow_sender_that_holds_little_or_delays_nobody_goes_on():
     assert not budget.must_yield(little)
 
 
+def test_a_large_request_is_delayed_while_a_flush_is_behind_but_not_refused():
+    looks = []
+
+    def is_behind():
+        looks.append(list(rig.handled))
+        return True
+
+    with budgeted() as rig:
+        rig.admission.is_flush_behind = is_behind
+        assert ("small", []) == (ask(rig.connect(), large("small", 0)), looks)
+        assert "large" == ask(rig.connect(), large("large"))
+        assert [["small"]] * 2 == looks[:2]
+
+
 def test_an_idle_connection_does_not_keep_its_last_request():
     frame = large("last")
     with budgeted() as rig:
