@@ -314,6 +314,9 @@ struct RunningQuery {
   2: required i64 started
   3: required i64 elapsed_ms
   4: required string statement
+  /** from format 7 on: who runs it, and from where */
+  5: optional string user
+  6: optional string address
 }
 
 /** The refused requests of one user and address that had the same cause. The times are milliseconds since 1970. */
@@ -621,6 +624,9 @@ service ClientExtension extends rpc.TSIService {
    * The metrics count the request with the status `code`, or with 400 if that is absent.
    */
   void reportRefusal(1: i64 sessionId, 2: list<string> causes, 3: map<string, string> forwarded, 4: i32 code)
+
+  /** Whether the session's user has the privilege MAINTAIN, and so may see and stop the queries of all users. */
+  bool mayMaintain(1: i64 sessionId)
 
   /** From format 6 on: enters a job of the session's user in SHOW JOBS, or renews it. Needs no privilege. */
   rpc.TSStatus reportJob(1: i64 sessionId, 2: JobStatus status)

@@ -82,6 +82,10 @@ class InternalSession(Session):
         """
         return self._devices.query(scan)
 
+    def may_maintain(self) -> bool:
+        """True if the user may see and stop the queries of all users."""
+        return bool(self._call("mayMaintain", lambda at: (at,), check_answer=lambda answer: None))
+
     def report_refusal(self, causes: Sequence[str], code: StatusCode = RequestError.code) -> None:
         """Add an entry to SHOW REFUSED WRITES. A failure is only logged, so that it cannot hide the refusal itself."""
         shown = [cause[:CAUSE_MAX_CHARACTERS].encode(errors="replace").decode() for cause in causes]

@@ -7,6 +7,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Coroutine
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +31,7 @@ from iotdb_cluster.node.interpreter import warn_without_lock
 from iotdb_cluster.node.members_file import keep_members_file
 from iotdb_cluster.node.memory import keep_freed_memory, return_freed_memory
 from iotdb_cluster.node.peer_connection import Connector
+from iotdb_cluster.node.sql_link import SqlProcessLink
 from iotdb_cluster.node.sql_port import SqlPortSupervisor
 from iotdb_cluster.node.systemd import notify, send_watchdog_messages
 from iotdb_cluster.node.threads import Background, Shutdown, Turns
@@ -37,6 +39,7 @@ from iotdb_cluster.node.transport import PeerTransport
 from iotdb_cluster.pending import drive
 from iotdb_cluster.replication.runtime import Runtime
 from iotdb_cluster.requests.clients import Clients
+from iotdb_cluster.requests.statements.running_queries import port_queries
 from iotdb_cluster.rpc.dispatch import Service
 from iotdb_cluster.rpc.frames import TransportLimits
 from iotdb_cluster.rpc.listener import ThriftServer
@@ -150,11 +153,13 @@ class NodeProcess:
         )
         keeper = BallastKeeper(self._node.context, self._node.groups, self._disk.ballast)
         self._node.context.runtime.after_turns(keeper.after_turn)
+        self._node.context.admission.is_flush_behind = self._is_flush_behind
         self._node.introductions.replaces = replaces
         self._node.failing_processes = self._failing_processes
         self._node.watch_name = lambda name: host_name(name).watch()
+        self._sql_link = SqlProcessLink()
         self._servers = self._bind(codec)
-        self._sql_port = SqlPortSupervisor.open(settings) if gateway is not None else None
+        self._sql_port = SqlPortSupervisor.open(settings, self._sql_link) if gateway is not None else None
         if self._sql_port is not None:
             self._node.introductions.pg_port = settings.pg_port
         self._life_threads = {
@@ -172,6 +177,7 @@ class NodeProcess:
         settings, node = self._settings, self._node
         parts = node.parts()
         clients = Clients(parts.node, parts.writes, node, self._gateway_key)
+        clients.statements.queries.in_standard_sql = partial(port_queries, parts.node, self._sql_link.queries)
         client = client_service(
             ClientService(clients, node), BackupService(parts), DeviceService(clients), PipeService(clients)
         )
@@ -252,6 +258,9 @@ class NodeProcess:
 
     def stop(self, reason: str) -> None:
         self._end.stop(reason)
+
+    def _is_flush_behind(self) -> bool:
+        return any(member.store.is_flush_behind for member in self._node.groups)
 
     def _failing_processes(self) -> tuple[ProcessReport, ...]:
         failures = (each.failure for each in (self._gateway, self._sql_port) if each is not None)

@@ -16,6 +16,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.node.sql_link import SqlProcessLink
 from iotdb_cluster.node.supervisor import Launch, Supervisor
 from iotdb_cluster.rpc.listener import listen
 from iotdb_cluster.rpc.stream import Stream
@@ -28,12 +29,14 @@ LOG_FILE = "log/standard_sql.log"
 
 
 class SqlPortSupervisor(Supervisor):
-    def __init__(self, settings: Settings, listener: socket.socket) -> None:
+    def __init__(self, settings: Settings, listener: socket.socket, link: SqlProcessLink) -> None:
         super().__init__("standard_sql", settings, LOG_FILE)
         self._listener = listener
+        self._link = link
+        self._link_end: socket.socket | None = None
 
     @classmethod
-    def open(cls, settings: Settings) -> "SqlPortSupervisor | None":
+    def open(cls, settings: Settings, link: SqlProcessLink) -> "SqlPortSupervisor | None":
         """Bind `pg_port`. None if it is 0, or if the node cannot have it."""
         if not settings.pg_port:
             return None
@@ -41,7 +44,7 @@ class SqlPortSupervisor(Supervisor):
             log.warning("pg_port_not_served", why=f"http_port is {settings.http_port}, too")
             return None
         try:
-            return cls(settings, listen((settings.pg_bind_address, settings.pg_port), "PostgreSQL"))
+            return cls(settings, listen((settings.pg_bind_address, settings.pg_port), "PostgreSQL"), link)
         except ClusterError as refusal:
             log.warning("pg_port_not_served", why=str(refusal))
             return None
@@ -69,7 +72,19 @@ class SqlPortSupervisor(Supervisor):
         command = [sys.executable, "-m", "iotdb_cluster.standard_sql", str(descriptor)]
         return Launch(command, {SETTINGS_VARIABLE: json.dumps(public)}, [descriptor])
 
+    def _run(self, launch: Launch, key: str) -> bool:
+        """Each process gets a link of its own, so that it finds no request for an earlier one."""
+        self._link_end, other_end = socket.socketpair()
+        command = [*launch.command, str(other_end.fileno())]
+        descriptors = [*launch.descriptors, other_end.fileno()]
+        with self._link_end, other_end:
+            try:
+                return super()._run(launch._replace(command=command, descriptors=descriptors), key)
+            finally:
+                self._link.connect(None)
+
     def _on_serving(self, line: str) -> None:
+        self._link.connect(self._link_end)
         log.info("standard_sql_serves", port=self._settings.pg_port, confinement=line)
 
     def _on_exit(self, status: int, *, has_served: bool) -> None:

@@ -107,6 +107,8 @@ class OpenQueries:
         self._queries: dict[int, OpenQuery] = {}
         self._killed: deque[int] = deque(maxlen=max_count)
         """The last killed queries. Their clients learn the reason at their next call."""
+        self.in_standard_sql: Callable[..., list[RunningQuery]] = lambda user, listed_id, *, kill: []
+        """As `running`, for the queries of the node's PostgreSQL port."""
 
     def __len__(self) -> int:
         return len(self._queries)
@@ -180,6 +182,7 @@ class OpenQueries:
 
         With `kill`, they end.
         """
+        standard = self.in_standard_sql(user, listed_id, kill=kill)
         now_ms = self._clock.now_ms()
         with self._guard:
             found = [
@@ -193,7 +196,7 @@ class OpenQueries:
             for query in found:
                 query.context.kill()
                 self.end(query, "it was killed")
-        return [replace(query.listed, elapsed_ms=now_ms - query.opened_at_ms) for query in found]
+        return [replace(query.listed, elapsed_ms=now_ms - query.opened_at_ms) for query in found] + standard
 
     def end_session(self, session_id: int) -> None:
         """End the queries of a session."""

@@ -1,4 +1,4 @@
-"""The process behind the PostgreSQL port. A node starts it with the descriptor of the port (`node/sql_port.py`)."""
+"""The process behind the PostgreSQL port. Its arguments are the descriptors of the port and of a link to its node."""
 
 import faulthandler
 import json
@@ -34,6 +34,7 @@ KILL_FIRST = "1000"
 def main() -> None:
     settings = Settings(**json.loads(os.environ[SETTINGS_VARIABLE]))
     listener = socket.socket(fileno=int(sys.argv[1]))
+    link = socket.socket(fileno=int(sys.argv[2]))
     faulthandler.enable()
     set_up_logging(replace(settings, log_file=""))
     allow_open_files()
@@ -55,6 +56,7 @@ def main() -> None:
     prove_check_of_statements()
     server = SqlServer(settings, listener, node, key=os.environ.get(GATEWAY_KEY_VARIABLE, ""), landlock_version=version)
     threading.Thread(target=_exit_at_end_of_input, daemon=True).start()
+    threading.Thread(target=server.answer_node, args=(link,), daemon=True).start()
     print("files and network" if version >= NETWORK_VERSION else "files" if version else "none", flush=True)
     server.run()
     # The port is idle. A connection that has arrived meanwhile waits in the node's socket for the next process.

@@ -52,6 +52,7 @@ class SqlState(StrEnum):
     STATEMENT_TOO_COMPLEX = "54001"
     CANT_CHANGE_RUNTIME_PARAM = "55P02"
     QUERY_CANCELED = "57014"
+    ADMIN_SHUTDOWN = "57P01"
     CANNOT_CONNECT_NOW = "57P03"
     IDLE_SESSION_TIMEOUT = "57P05"
     SYSTEM_ERROR = "58000"
@@ -65,6 +66,11 @@ class PgError(ClusterError):
         super().__init__(message)
         self.state = state
         self.message = message
+
+
+class StatementTimedOut(PgError):
+    def __init__(self, limit: str) -> None:
+        super().__init__(SqlState.QUERY_CANCELED, f"canceling statement due to {limit}")
 
 
 _STATES = {

@@ -34,12 +34,21 @@ class Places:
     def waiting_count(self) -> int:
         return len(self._waiting)
 
+    def has_room(self, user: str) -> bool:
+        with self._guard:
+            return len(self._taken) < self._count and sum(place.user == user for place in self._taken) < self._share
+
+    def try_take(self, user: str) -> Place | None:
+        """A place if there is one at once."""
+        place = self._enqueue(user)
+        if place.granted.is_set():
+            return place
+        self.free(place)
+        return None
+
     def take(self, user: str, gives_up: Callable[[], bool]) -> Place | None:
         """Wait for a place. None as soon as `gives_up` is true. That function may also raise."""
-        place = Place(user)
-        with self._guard:
-            self._waiting.append(place)
-            self._grant()
+        place = self._enqueue(user)
         try:
             while not gives_up():
                 if place.granted.is_set():
@@ -52,12 +61,19 @@ class Places:
         return None
 
     def free(self, place: Place) -> None:
-        """A second call does nothing."""
+        """This does nothing for a place that is free already, or is not one of these."""
         with self._guard:
             self._taken.discard(place)
             if place in self._waiting:
                 self._waiting.remove(place)
             self._grant()
+
+    def _enqueue(self, user: str) -> Place:
+        place = Place(user)
+        with self._guard:
+            self._waiting.append(place)
+            self._grant()
+        return place
 
     def _grant(self) -> None:
         """Only the threads that get a place wake up, because hundreds may wait."""

@@ -104,6 +104,8 @@ class Feature(Enum):
 
     FEWER_REPLICAS_IN_REMOVALS = FORMAT_7, "lower numbers of replicas while a node leaves"
 
+    QUERY_OWNERS = FORMAT_7, "lists of running queries with their users and addresses"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -336,6 +336,8 @@ class RunningQuery(_Struct):
     started: int
     elapsed_ms: int
     statement: str
+    user: str | None = ...
+    address: str | None = ...
 
 class ScanAnswer(_Struct):
     status: TSStatus

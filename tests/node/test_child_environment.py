@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from iotdb_cluster.node.gateway import GatewaySupervisor
+from iotdb_cluster.node.sql_link import SqlProcessLink
 from iotdb_cluster.node.sql_port import SqlPortSupervisor
 from iotdb_cluster.settings import Settings
 from tests.environments import NEEDED, SECRET, SECRETS, lacking, names_with_secret
@@ -43,7 +44,7 @@ def test_the_gateway_also_gets_the_certificates_for_its_calls_to_nodes(settings,
 
 def test_the_sql_process_gets_its_settings_and_no_secret(settings, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.create_connection(listener.getsockname()):
-        found = environment_of(SqlPortSupervisor(settings, listener), monkeypatch)
+        found = environment_of(SqlPortSupervisor(settings, listener, SqlProcessLink()), monkeypatch)
     assert [] == lacking(found, NEEDED)
     assert [] == names_with_secret(found)
     assert {"IOTDB_GATEWAY_KEY", "IOTDB_STANDARD_SQL_SETTINGS"} == {name for name in found if "IOTDB" in name}

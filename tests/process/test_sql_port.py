@@ -22,7 +22,7 @@ from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE
 from tests.gateway.rig import Http
 from tests.nodes.rig import one_node
 from tests.process.conftest import is_alive, wait_for
-from tests.standard_sql.port.rig import Wire
+from tests.standard_sql.port.rig import ENDLESS, Wire
 
 pytestmark = pytest.mark.process
 
@@ -63,6 +63,34 @@ def test_the_first_connection_starts_the_process_and_its_crash_harms_nothing(tmp
             assert "duckdb" not in Path(f"/proc/{process.pid}/maps").read_text()
         cluster.kill(node)
         wait_for(lambda: not is_alive(second.pid), "the process ends with its node")
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.long
+def test_another_node_lists_and_kills_a_query_also_after_a_crash_of_the_process(tmp_path):
+    cluster = LocalCluster.open(tmp_path, node_count=2, with_gateways=True)
+    first, second = cluster.nodes
+
+    def endless_ids(session):
+        return [row[1] for row in session.query("SHOW QUERIES") if row[4:] == (ENDLESS, "root", LOOPBACK)]
+
+    try:
+        cluster.start_on_free_ports(give_up=lambda: False)
+        with Session([(LOOPBACK, second.client_port)], dialect="current") as session:
+            assert ([], []) == (endless_ids(session), sql_processes(first))
+            connect(first).close()
+            (crashed,) = sql_processes(first)
+            crashed.kill()
+            wait_for(lambda: not is_alive(crashed.pid), "the process has ended")
+            with Wire(first.pg_port) as wire, connect(first) as other:
+                wire.log_in(database="root")
+                wire.send(b"Q", ENDLESS.encode() + b"\0")
+                wait_for(lambda: endless_ids(session), "the query is listed")
+                session.execute(f"KILL QUERY '{endless_ids(session)[0]}'")
+                assert ["57014", "Z"] == wire.responses()[-2:]
+                other.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()")
+                assert ["57P01"] == wire.responses()
     finally:
         cluster.stop()
 
@@ -167,16 +195,17 @@ def test_the_port_survives_when_the_kernel_drops_its_entries_of_proc(tmp_path):
         pytest.skip("needs Landlock and user namespaces")
     # The shell drops the entries when the test sends it a line.
     script = 'tail -f /dev/null | "$@" & read line; mount -o remount /proc && echo dropped; wait'
-    with one_node(tmp_path) as node, socket.create_server((LOOPBACK, 0)) as listener:
+    node_end, link = socket.socketpair()
+    with one_node(tmp_path) as node, socket.create_server((LOOPBACK, 0)) as listener, node_end, link:
         public = {item.name: getattr(node.settings, item.name) for item in fields(Settings) if item.repr}
         port = SimpleNamespace(pg_port=listener.getsockname()[1])
-        command = [sys.executable, "-m", "iotdb_cluster.standard_sql", str(listener.fileno())]
+        command = [sys.executable, "-m", "iotdb_cluster.standard_sql", str(listener.fileno()), str(link.fileno())]
         with subprocess.Popen(
             [*OWN_PROC, "bash", "-c", script, "bash", *command],
             env={**os.environ, SETTINGS_VARIABLE: json.dumps(public)},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            pass_fds=[listener.fileno()],
+            pass_fds=[listener.fileno(), link.fileno()],
         ) as process:
             try:
                 assert process.stdout.readline().startswith(b"files")

@@ -151,6 +151,9 @@ class RunningQuery:
     started: int
     elapsed_ms: int
     statement: str
+    user: str | None = None
+    address: str | None = None
+    """Before format 7, other nodes tell neither."""
 
 
 class FragmentCalls(Protocol):

@@ -7,9 +7,11 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+import structlog
+
 from iotdb_cluster.errors import RequestError, SqlTreeRefused, StatusCode
 from iotdb_cluster.query.answer import Answer
-from iotdb_cluster.query.context import QueryContext
+from iotdb_cluster.query.context import QueryContext, QueryTooLong
 from iotdb_cluster.query.cursors import OpenQueries, OpenQuery
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.planner import QueryPlanner
@@ -36,6 +38,8 @@ from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.time_zones import zone_of
+
+log = structlog.get_logger()
 
 _INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
 
@@ -114,7 +118,9 @@ class Statements:
         """
         context = self.new_context(session, timeout_ms)
         context.is_abandoned = session.is_abandoned
-        query = OpenQuery(context, session.id, statement_id, session.user, self._running.begun(context.id, text))
+        query = OpenQuery(
+            context, session.id, statement_id, session.user, self._running.begun(context.id, text, session)
+        )
         is_urgent = isinstance(statement, sql.ShowInfo) and statement.what == "queries"
         self.queries.add(query, is_urgent=is_urgent)
 
@@ -137,9 +143,16 @@ class Statements:
                 return await (
                     self._node.group_client.retry_while_moving(begin, context.deadline) if is_read else begin()
                 )
-        except BaseException:
-            self.queries.end(query, "it failed")
+        except BaseException as error:
+            self._end_failed(query, error)
             raise
+
+    def _end_failed(self, query: OpenQuery, error: BaseException) -> None:
+        self.queries.end(query, "it failed")
+        if isinstance(error, QueryTooLong):
+            log.warning(
+                "query_timed_out", user=query.user, address=query.listed.address, statement=query.listed.statement
+            )
 
     async def next_page(self, session: Session, query_id: int, fetch_size: int) -> tuple[Answer, Sequence[Rows]]:
         """The next page of a query. An empty page ends the query."""
@@ -152,8 +165,8 @@ class Statements:
                 assert query.answer is not None, "a query that may be used has an answer"
                 answer = query.answer
                 pages = await query.page(fetch_size, self._node.page_max_bytes)
-        except RequestError:
-            self.queries.end(query, "it failed")
+        except RequestError as error:
+            self._end_failed(query, error)
             raise
         if not any(len(rows) for rows in pages):
             self.queries.end(query, "it came to its end")

@@ -44,6 +44,7 @@ from iotdb_cluster.services.peers.raft import Caller
 from iotdb_cluster.timeseries.read.last_points import LastPoints
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.refused_writes import RefusedWrite
 from iotdb_cluster.types.schema import DataType
@@ -172,7 +173,10 @@ class RemoteFragments:
     ) -> Sequence[RunningQuery]:
         arguments = (user, query_id, kill)
         found = await self._peers.transport.call(at, Port.DATA, "runningQueries", arguments, timeout_ms)
-        return [RunningQuery(each.id, each.started, each.elapsed_ms, each.statement) for each in found]
+        return [
+            RunningQuery(each.id, each.started, each.elapsed_ms, each.statement, each.user, each.address)
+            for each in found
+        ]
 
     async def refused_writes(self, at: Node, writer: Writer | None, timeout_ms: int) -> Sequence[RefusedWrite]:
         arguments = ("", b"") if writer is None else (writer.user, writer.identity)
@@ -198,6 +202,7 @@ class FragmentService:
     def __init__(self, node: NodeParts, open_queries: OpenQueries) -> None:
         self._fragments = Fragments(node)
         self._open_queries = open_queries
+        self._cluster = node.cluster
         self._refusals = node.refusals
 
     async def find_series(self, request: structs.FindSeriesRequest, caller: Caller) -> structs.FindSeriesAnswer:
@@ -265,6 +270,8 @@ class FragmentService:
 
     def running_queries(self, user: str, query_id: str, kill: bool, caller: Caller) -> Sequence[structs.RunningQuery]:
         found = self._open_queries.running(user, query_id, kill=kill)
+        if not supports(self._cluster.state.format, Feature.QUERY_OWNERS):
+            found = [replace(query, user=None, address=None) for query in found]
         return [structs.RunningQuery(**asdict(each)) for each in found]
 
     def refused_writes(self, user: str, identity: bytes, caller: Caller) -> Sequence[structs.RefusedWrite]:

@@ -28,6 +28,7 @@ from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_
 from iotdb_cluster.requests.jobs import record_report
 from iotdb_cluster.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP, Permissions
 from iotdb_cluster.requests.sessions import Caller, Session
+from iotdb_cluster.requests.statements.running_queries import sees_all_queries
 from iotdb_cluster.requests.writes import row_plan
 from iotdb_cluster.rpc.dispatch import PartsRefused
 from iotdb_cluster.services.client_calls import ClientCalls, stored
@@ -265,6 +266,10 @@ class ClientService(ClientCalls[structs.TSStatus]):
         # Each code becomes a counter, so a caller must not invent codes.
         known = next((each for each in StatusCode if each == code), StatusCode.EXECUTE_STATEMENT_ERROR)
         self._node.context.metrics.refused("ClientExtension", "insertBlocks", known)
+
+    def may_maintain(self, session_id: int, session: Session) -> bool:
+        """Extension: the PostgreSQL port asks whether a user may see and stop the connections of others."""
+        return sees_all_queries(self._node, session)
 
     async def report_job(self, session_id: int, sent: structs.JobStatus, session: Session) -> structs.TSStatus:
         """Extension: a job enters or renews itself in the cluster's list."""

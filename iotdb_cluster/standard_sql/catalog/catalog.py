@@ -5,7 +5,9 @@ from collections.abc import Callable, Mapping
 import pyarrow as pa
 from sqlglot import exp
 
+from iotdb_cluster.standard_sql.backends import Backend, Backends
 from iotdb_cluster.standard_sql.catalog import information_schema, pg_catalog
+from iotdb_cluster.standard_sql.catalog.activity import SIGNALS, Signals
 from iotdb_cluster.standard_sql.catalog.casts import rewritten_cast
 from iotdb_cluster.standard_sql.catalog.context import Context
 from iotdb_cluster.standard_sql.catalog.functions import rewritten_call
@@ -14,6 +16,7 @@ from iotdb_cluster.standard_sql.catalog.relation import Relation
 from iotdb_cluster.standard_sql.engine import Engine
 from iotdb_cluster.standard_sql.engine.relations import cte_of
 from iotdb_cluster.standard_sql.engine.templates import cast, filled, function_name, rewritten
+from iotdb_cluster.standard_sql.errors import PgError, SqlState
 
 _BYTE_ORDER_COLLATIONS = ("default", "c", "posix")
 
@@ -21,8 +24,11 @@ _BYTE_ORDER_COLLATIONS = ("default", "c", "posix")
 class Catalog:
     """An `Extension` of the engine. `variables` returns those of the session."""
 
-    def __init__(self, engine: Engine, user: str, database: str, variables: Callable[[], Mapping[str, str]]) -> None:
-        self._context = Context(engine, user, database, variables)
+    def __init__(
+        self, engine: Engine, backend: Backend, backends: Backends, variables: Callable[[], Mapping[str, str]]
+    ) -> None:
+        self._context = Context(engine, backend, backends, variables)
+        self._signals = Signals(self._context)
 
     def rewrite(self, tree: exp.Expr) -> exp.Expr:
         # Queries for indexes, keys and policies use many rare functions. They need none if they can find no row.
@@ -45,7 +51,23 @@ class Catalog:
             return exp.paren(node.this, copy=False)
         if function_name(node) == "pg_get_keywords" and isinstance(node.parent, exp.Table):
             return exp.to_identifier(pg_catalog.KEYWORD_TABLE)
+        if function_name(node) in SIGNALS:
+            # The engine may run parts of a query on data in advance, even for EXPLAIN.
+            if not reads_only_catalog(node.root()):
+                text = f"a query with {function_name(node)} can only read the catalog, such as pg_stat_activity"
+                raise PgError(SqlState.FEATURE_NOT_SUPPORTED, text)
+            return self._signals.rewritten_call(node)
         return rewritten_call(node, self._context)
+
+
+def reads_only_catalog(tree: exp.Expr) -> bool:
+    """True for a query that is quick, because it reads no data, generates no rows, and does not sleep."""
+    for node in tree.walk():
+        if isinstance(node, exp.Table) and _relation_named(node.db or None, node.name) is None and not cte_of(node):
+            return False
+        if isinstance(node, exp.GenerateSeries) or node.args.get("recursive") or function_name(node) == "pg_sleep":
+            return False
+    return True
 
 
 def _is_function_as_oid(node: exp.Expr) -> bool:

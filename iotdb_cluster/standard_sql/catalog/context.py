@@ -3,16 +3,25 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
+from iotdb_cluster.standard_sql.backends import Backend, Backends
 from iotdb_cluster.standard_sql.engine import Engine, Table
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
     engine: Engine
-    user: str
-    database: str
-    """The name with which the client has connected. It is the catalog's name for all schemas."""
+    backend: Backend
+    backends: Backends
     variables: Callable[[], Mapping[str, str]]
+
+    @property
+    def user(self) -> str:
+        return self.backend.user
+
+    @property
+    def database(self) -> str:
+        """The name with which the client has connected. It is the catalog's name for all schemas."""
+        return self.backend.database
 
     def tables(self) -> Iterator[Table]:
         """All tables that the user may see."""

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 import pyarrow as pa
 
+from iotdb_cluster.standard_sql.catalog.activity import PG_STAT_ACTIVITY
 from iotdb_cluster.standard_sql.catalog.context import Context
 from iotdb_cluster.standard_sql.catalog.names import (
     INFORMATION_SCHEMA,
@@ -234,6 +235,7 @@ RELATIONS = {
         proargmodes=TEXTS,
         proallargtypes=INTEGERS,
     ),
+    "pg_stat_activity": PG_STAT_ACTIVITY,
     "pg_database": Relation(
         _databases,
         oid=INTEGER,

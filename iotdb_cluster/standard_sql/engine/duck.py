@@ -2,7 +2,7 @@
 
 import re
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from difflib import get_close_matches
 from pathlib import Path
@@ -143,6 +143,11 @@ class Duck:
         cursor = self._connection.cursor()
         cursor.execute(f"SET TimeZone = {duckdb.ConstantExpression(duckdb_zone(time_zone))}")
         return cursor
+
+    def define_action(self, name: str, action: Callable[[int], bool]) -> None:
+        self._connection.create_function(
+            name, action, [duckdb.sqltypes.INTEGER], duckdb.sqltypes.BOOLEAN, side_effects=True
+        )
 
     def has_spilled(self) -> bool:
         """True while a query has temporary files. Any thread may ask."""

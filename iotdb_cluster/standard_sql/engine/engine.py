@@ -177,6 +177,15 @@ class Engine:
                     batches = statement.start()
             return Rows(schema, batches, partial(self._call, statement), resources.pop_all())
 
+    def may_maintain(self) -> bool:
+        """True if the user may see and stop the queries of all users."""
+        with self._call():
+            return self._reader.may_maintain()
+
+    def define_action(self, name: str, action: Callable[[int], bool]) -> None:
+        """Add a function that has an effect. DuckDB calls it only while a query runs, and not for a null."""
+        self._duck.define_action(name, action)
+
     def interrupt(self) -> None:
         """Make the running call raise `PgError`. Any thread may call this, and should repeat it until then."""
         self._interruption.request()

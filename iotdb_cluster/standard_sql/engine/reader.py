@@ -32,6 +32,10 @@ class NodeReader:
         with self._request():
             return self._session.precision
 
+    def may_maintain(self) -> bool:
+        with self._request():
+            return self._session.may_maintain()
+
     def databases(self) -> list[str]:
         with self._request():
             return [stored_path(row[0]) for row in self._session.query("SHOW DATABASES")]

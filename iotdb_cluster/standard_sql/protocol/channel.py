@@ -1,5 +1,6 @@
 """Whole messages over one connection, within limits of size and time."""
 
+import socket
 import ssl
 import time
 from typing import NamedTuple
@@ -30,6 +31,12 @@ class Channel:
         self._send_timeout_s = send_timeout_s
         self._received = bytearray()
         self._unsent = bytearray()
+        self._is_waiting_to_send = False
+
+    def wake_up(self) -> None:
+        """End each wait for the other side; from any thread. An error can still be sent, unless sending had stalled."""
+        self._send_timeout_s = 0.0
+        self.stream.shut_down(socket.SHUT_RDWR if self._is_waiting_to_send else socket.SHUT_RD)
 
     def start_tls(self, context: ssl.SSLContext, host: str | None, ends_at_s: float) -> None:
         # A third party could have added these bytes. They must not count as encrypted.
@@ -70,7 +77,10 @@ class Channel:
     def flush(self) -> None:
         if self._unsent:
             data, self._unsent = bytes(self._unsent), bytearray()
-            self.stream.end_send(self.stream.begin_send(b"", data), time.monotonic() + self._send_timeout_s)
+            if rest := self.stream.begin_send(b"", data):
+                self._is_waiting_to_send = True
+                self.stream.end_send(rest, time.monotonic() + self._send_timeout_s)
+                self._is_waiting_to_send = False
 
     def _fill(self, size: int, ends_at_s: float) -> None:
         while len(self._received) < size:

@@ -11,7 +11,7 @@ from pathlib import Path
 import structlog
 
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.standard_sql.errors import PgError, SqlState, StatementTimedOut
 from iotdb_cluster.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
 from iotdb_cluster.system.ballast import Ballast
 from iotdb_cluster.system.places import Place, Places
@@ -30,6 +30,8 @@ STOP_PATIENCE_S = 2.0
 STUCK_MAX_S = 120.0
 """Only the end of the process ends a stuck query. That costs all connections, so the query gets time to finish."""
 FAILED_CHECKS_MAX_COUNT = 20
+SPARE_PLACE_COUNT = 3
+"""Only light steps get these. So a tool can still log in, and find and stop the queries that have all other places."""
 
 
 def resident_bytes() -> int:
@@ -53,6 +55,7 @@ class Watchdog:
     ) -> None:
         self.settings = settings
         self.places = Places(settings.pg_query_max_count)
+        self.spare_places = Places(SPARE_PLACE_COUNT)
         self._used_bytes = used_bytes
         self._free_bytes = free_bytes
         self._exit_process = exit_process
@@ -171,14 +174,14 @@ class QueryGuard:
         self._statement_ends_at_s = time.monotonic() + timeout_ms / 1000 if timeout_ms else inf
 
     @contextmanager
-    def step(self) -> Iterator[None]:
+    def step(self, *, is_light: bool = False) -> Iterator[None]:
         """Run one call of the engine. Raises the reason of a stop as a `PgError`.
 
         A query has a place only during its steps, so a client that reads slowly keeps nobody waiting.
         """
         self._step_ends_at_s = time.monotonic() + self._watchdog.settings.query_timeout_ms / 1000
         try:
-            with self._watchdog.watching(self), self._in_place():
+            with self._watchdog.watching(self), self._in_place(is_light=is_light):
                 yield
         except PgError as error:
             raise self._reason or error from None
@@ -199,7 +202,7 @@ class QueryGuard:
                 self.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement because its client has left"))
             elif now_s >= self._step_ends_at_s:
                 limit = f"query_timeout_ms ({self._watchdog.settings.query_timeout_ms})"
-                self.stop(PgError(SqlState.QUERY_CANCELED, f"canceling statement due to {limit}: select less"))
+                self.stop(StatementTimedOut(f"{limit}: select less"))
             self._check_statement_timeout(now_s)
             # An interrupt is lost if it comes just before the engine begins, so each check repeats it.
             if self._reason is not None:
@@ -215,12 +218,12 @@ class QueryGuard:
 
     def _check_statement_timeout(self, now_s: float) -> None:
         if now_s >= self._statement_ends_at_s:
-            self.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement due to statement timeout"))
+            self.stop(StatementTimedOut("statement timeout"))
 
     @contextmanager
-    def _in_place(self) -> Iterator[None]:
+    def _in_place(self, *, is_light: bool) -> Iterator[None]:
         self._check_statement_timeout(time.monotonic())
-        self._place = self._watchdog.places.take(self._user, gives_up=lambda: self._reason is not None)
+        self._place = self._take_light_place() if is_light else self._take_usual_place()
         if self._place is None:
             assert self._reason is not None
             raise self._reason
@@ -230,7 +233,21 @@ class QueryGuard:
             with self._lock:
                 self._free_place()
 
+    def _take_usual_place(self) -> Place | None:
+        return self._watchdog.places.take(self._user, gives_up=lambda: self._reason is not None)
+
+    def _take_light_place(self) -> Place | None:
+        """Wait for a spare place, but take a usual one whenever there is one."""
+        usual, spare = self._watchdog.places, self._watchdog.spare_places
+        place = None
+        while place is None and self._reason is None:
+            place = usual.try_take(self._user) or spare.take(
+                self._user, gives_up=lambda: self._reason is not None or usual.has_room(self._user)
+            )
+        return place
+
     def _free_place(self) -> None:
         if self._place is not None:
             self._watchdog.places.free(self._place)
+            self._watchdog.spare_places.free(self._place)
             self._place = None

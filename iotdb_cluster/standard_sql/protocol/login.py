@@ -10,14 +10,13 @@ from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.standard_sql.catalog import Catalog
 from iotdb_cluster.standard_sql.engine import Engine, Limits
 from iotdb_cluster.standard_sql.engine.listings import ListingCache
 from iotdb_cluster.standard_sql.errors import PgError, SqlState, pg_error_of
 from iotdb_cluster.standard_sql.node_address import NodeAddress
 from iotdb_cluster.standard_sql.protocol.startup import LoginRequest
 from iotdb_cluster.standard_sql.protocol.variables import Variables
-from iotdb_cluster.types.gateway_proof import forwarded_address, forwarded_for
+from iotdb_cluster.types.gateway_proof import forwarded_for
 from iotdb_cluster.types.sql_process import ARROW_OPTION
 
 _DEFAULT_DATABASES = ("postgres", "root")
@@ -40,9 +39,7 @@ def open_node_session(
         dialect="current",
     )
     try:
-        # The node's gateway has the key, too, and names its own client.
-        address = forwarded_address(request.options, key) or client
-        session.set_login_options(forwarded=forwarded_for(address, key) if key else {})
+        session.set_login_options(forwarded=forwarded_for(client, key) if key else {})
         tls = tls_for((node.name, node.port))
         session.set_tls(tls and replace(tls, host=node.name))
         session.open()
@@ -75,7 +72,6 @@ def open_engine(
     engine = Engine(session, limits, list_tables=partial(listings.tables, request.user))
     held.callback(engine.close)
     variables = Variables(engine, request.user, _search_path(request, engine.schemas()))
-    engine.extension = Catalog(engine, request.user, request.database, lambda: variables.values)
     return engine, variables
 
 

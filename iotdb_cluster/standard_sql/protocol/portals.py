@@ -69,6 +69,7 @@ class Prepared:
     parameter_types: list[PgType | None]
     """None where the client has named no type that we know, and has not asked for one."""
     text_bytes: int
+    text: str = ""
     described: pa.Schema | None = None
     """The columns that the client was last told. It may rely on them without asking again."""
 

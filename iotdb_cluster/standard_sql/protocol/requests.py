@@ -8,8 +8,9 @@ import pyarrow as pa
 import structlog
 
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.standard_sql.backends import IDLE, Backend
 from iotdb_cluster.standard_sql.catalog.casts import oid_parameters
-from iotdb_cluster.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.standard_sql.errors import PgError, SqlState, StatementTimedOut
 from iotdb_cluster.standard_sql.pg_types import TEXT, TYPES, pg_type_of
 from iotdb_cluster.standard_sql.protocol import commands
 from iotdb_cluster.standard_sql.protocol.channel import Channel, Message
@@ -20,6 +21,7 @@ from iotdb_cluster.standard_sql.protocol.portals import UNNAMED, Portal, Prepare
 from iotdb_cluster.standard_sql.protocol.rows import data_rows, row_description
 from iotdb_cluster.standard_sql.protocol.session import SqlSession, query_in
 from iotdb_cluster.standard_sql.protocol.tokens import split_statements
+from iotdb_cluster.standard_sql.protocol.transaction import Status
 from iotdb_cluster.standard_sql.protocol.variables import REPORTED
 from iotdb_cluster.types.sizes import MIB
 
@@ -31,6 +33,7 @@ ENCODED_MAX_BYTES = 4 * MIB
 
 _STATEMENT, _PORTAL = b"S", b"P"
 _TEXT_FORMAT, _BINARY_FORMAT = 0, 1
+_IDLE_STATES = {Status.IDLE: IDLE, Status.OPEN: "idle in transaction", Status.FAILED: "idle in transaction (aborted)"}
 
 
 class _ColumnsChanged(PgError):
@@ -45,9 +48,12 @@ class _ColumnsChanged(PgError):
 class RequestLoop:
     """With `sends_arrow`, results travel in Arrow's format. Only our gateway asks for that."""
 
-    def __init__(self, channel: Channel, session: SqlSession, settings: Settings, *, sends_arrow: bool) -> None:
+    def __init__(
+        self, channel: Channel, session: SqlSession, backend: Backend, settings: Settings, *, sends_arrow: bool
+    ) -> None:
         self._channel = channel
         self._session = session
+        self._backend = backend
         self._settings = settings
         self._sends_arrow = sends_arrow
         self._reported: dict[str, str] = {}
@@ -63,8 +69,16 @@ class RequestLoop:
 
     def run(self) -> None:
         """Serve until the client says goodbye. Raises `OSError`, or a `PgError` that ends the connection."""
-        while self._serve_request():
-            pass
+        try:
+            while self._serve_request():
+                pass
+        except OSError:
+            self._end_if_terminated()
+            raise
+
+    def _end_if_terminated(self) -> None:
+        if self._backend.termination is not None:
+            raise self._backend.termination
 
     def _serve_request(self) -> bool:
         """A request is a simple query, or all messages up to Sync. False if the client ends the connection."""
@@ -108,6 +122,12 @@ class RequestLoop:
             log.error("unexpected_error", exc_info=error)
             text = f"the statement failed with {type(error).__name__}: log/standard_sql.log of the node has the details"
             failure = PgError(SqlState.INTERNAL_ERROR, text)
+        self._end_if_terminated()
+        if isinstance(failure, StatementTimedOut):
+            backend = self._backend
+            log.warning(
+                "query_timed_out", user=backend.user, address=backend.address, statement=backend.activity.statement
+            )
         self._session.transaction.fail()
         routine = failure.ROUTINE if isinstance(failure, _ColumnsChanged) else ""
         self._channel.send(FromServer.ERROR, error_body("ERROR", failure.state, failure.message, routine=routine))
@@ -116,8 +136,19 @@ class RequestLoop:
 
     def _begin_statement(self) -> None:
         self._session.guard.begin_statement(self._session.variables.statement_timeout_ms)
+        self._end_if_terminated()
+
+    def _parsed(self, text: str) -> commands.Statement:
+        self._backend.note_statement(text)
+        try:
+            return self._session.parse(text)
+        except PgError as error:
+            if error.state is not SqlState.QUERY_CANCELED:
+                self._backend.note_statement("")  # A refused statement may have a password.
+            raise
 
     def _send_ready(self) -> None:
+        self._backend.note_idle(_IDLE_STATES[self._session.transaction.status])
         for name in REPORTED:
             value = self._session.variables[name.lower()]
             if self._reported.get(name) != value:
@@ -133,7 +164,7 @@ class RequestLoop:
         if not texts:
             self._channel.send(FromServer.EMPTY_QUERY)
         for text in texts:
-            statement = self._session.parse(text)
+            statement = self._parsed(text)
             portal = Portal(Prepared(statement, [], len(text)), text_bytes=len(text))
             if isinstance(statement, commands.Fetch):
                 portal.are_binary = self._session.portals[statement.name].are_binary
@@ -152,12 +183,12 @@ class RequestLoop:
         texts = split_statements(text)
         if len(texts) > 1:
             raise PgError(SqlState.SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
-        statement = self._session.parse(texts[0]) if texts else None
+        statement = self._parsed(texts[0]) if texts else None
         if query := query_in(statement):
             types += [None] * (query.parameter_count - len(types))
             for at, kind in oid_parameters(query).items():
                 types[at] = types[at] or kind
-        self._session.statements.add(name, Prepared(statement, types, len(text) + len(types)))
+        self._session.statements.add(name, Prepared(statement, types, len(text) + len(types), "".join(texts)))
         self._channel.send(FromServer.PARSE_COMPLETE)
 
     def _bind(self, body: Body) -> None:
@@ -180,12 +211,14 @@ class RequestLoop:
         are_binary: Sequence[bool] = ()
         if _names_statement(body):
             prepared = self._session.statements[body.string()]
+            self._backend.note_statement(prepared.text)
             schema = self._session.describe(prepared)
             oids = [(kind or TEXT).oid for kind in prepared.parameter_types]
             self._channel.send(FromServer.PARAMETER_DESCRIPTION, struct.pack(f"!H{len(oids)}I", len(oids), *oids))
         else:
             portal = self._session.portals[body.string()]
             prepared, are_binary = portal.prepared, portal.are_binary
+            self._backend.note_statement(prepared.text)
             schema = self._session.columns_of(portal)
             if schema is not None and 1 < len(are_binary) != len(schema):
                 _check_columns(prepared, schema)
@@ -200,6 +233,7 @@ class RequestLoop:
         if portal.prepared.statement is None:
             self._channel.send(FromServer.EMPTY_QUERY)
             return
+        self._backend.note_statement(portal.prepared.text)
         is_first = portal.outcome is None
         rows = self._session.start(portal).rows
         if is_first and rows is not None:

@@ -17,6 +17,8 @@ from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.node.certificates import node_certificates
 from iotdb_cluster.rpc.stream import Stream
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.standard_sql.backends import Backend, Backends
+from iotdb_cluster.standard_sql.catalog import Catalog
 from iotdb_cluster.standard_sql.confinement import Rights, confine, library_paths
 from iotdb_cluster.standard_sql.engine.listings import ListingCache
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
@@ -30,9 +32,10 @@ from iotdb_cluster.standard_sql.protocol.requests import RequestLoop
 from iotdb_cluster.standard_sql.protocol.session import SqlSession
 from iotdb_cluster.standard_sql.protocol.startup import CancelRequest, LoginRequest, receive_startup
 from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import caller_ip
 from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.sql_process import ARROW_OPTION, SPILL_DIRECTORY
+from iotdb_cluster.types.sql_process import ARROW_OPTION, SPILL_DIRECTORY, QueryRequest, encode_response
 
 log = structlog.get_logger()
 
@@ -74,8 +77,7 @@ class SqlServer:
         """The connections that have a thread. Only the thread of `run` adds one."""
         self._used_at_s = time.monotonic()
         self._logins = threading.Semaphore(settings.pg_connection_max_count)
-        self._guards: dict[bytes, QueryGuard] = {}
-        """By the secret key with which a client cancels its statement."""
+        self._backends = Backends()
         self._is_closed = False
 
     def run(self) -> None:
@@ -101,6 +103,13 @@ class SqlServer:
         self._watchdog.close()
         Stream(self._listener).shut_down()
 
+    def answer_node(self, link: socket.socket) -> None:
+        """Serve the node's SHOW QUERIES and KILL QUERY, until it closes the link."""
+        with link, link.makefile("rb") as lines, suppress(ConnectionError):
+            for line in lines:
+                request = QueryRequest.decoded(line)
+                link.sendall(encode_response(request.number, self._backends.running(request)))
+
     def _wait_for_connection(self) -> bool:
         """False if the server is closed or idle. The thread that accepts decides, so no accepted connection is lost."""
         idle_s = IDLE_S
@@ -123,7 +132,8 @@ class SqlServer:
             if isinstance(request, CancelRequest):
                 self._cancel(request.key)
             else:
-                self._serve_login(channel, request, client)
+                # The node's gateway has the key, too, and names its own client.
+                self._serve_login(channel, request, forwarded_address(request.options, self._key) or client)
         except PgError as error:
             _send_fatal(channel, error)
         except OSError as error:
@@ -138,8 +148,9 @@ class SqlServer:
 
     def _cancel(self, key: bytes) -> None:
         """As in PostgreSQL, the sender gets no response."""
-        if guard := self._guards.get(key):
-            guard.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement due to user request"))
+        with self._backends.holding(int.from_bytes(key[:4])) as backend:
+            if backend is not None and secrets.compare_digest(key[4:], backend.secret):
+                backend.cancel()
 
     def _serve_login(self, channel: Channel, request: LoginRequest, client: str) -> None:
         settings = self._settings
@@ -168,12 +179,18 @@ class SqlServer:
             )
             session = SqlSession(engine, variables, guard, warn)
             held.callback(session.portals.close_all)
-            # Clients show the first half as a process id, which must be positive.
-            key = int32(secrets.randbits(31)) + secrets.token_bytes(4)
-            self._guards[key] = guard
-            held.callback(self._guards.pop, key)
-            channel.send(FromServer.BACKEND_KEY, key)
-            RequestLoop(channel, session, settings, sends_arrow=ARROW_OPTION in request.options).run()
+            backend = Backend(
+                request.user,
+                client,
+                request.database,
+                application_name=lambda: variables["application_name"],
+                stop_step=guard.stop,
+                wake_up=channel.wake_up,
+            )
+            held.enter_context(self._backends.listing(backend))
+            engine.extension = Catalog(engine, backend, self._backends, lambda: variables.values)
+            channel.send(FromServer.BACKEND_KEY, int32(backend.pid) + backend.secret)
+            RequestLoop(channel, session, backend, settings, sends_arrow=ARROW_OPTION in request.options).run()
 
     def _open_node_session(self, request: LoginRequest, client: str) -> InternalSession:
         try:

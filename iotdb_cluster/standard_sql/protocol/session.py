@@ -5,6 +5,7 @@ from typing import assert_never
 
 import pyarrow as pa
 
+from iotdb_cluster.standard_sql.catalog.catalog import reads_only_catalog
 from iotdb_cluster.standard_sql.engine import Engine, Parameter, Query, Rows, parse
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.standard_sql.pg_types import pg_type_of
@@ -23,6 +24,9 @@ from iotdb_cluster.standard_sql.protocol.portals import (
 )
 from iotdb_cluster.standard_sql.protocol.transaction import Status, Transaction
 from iotdb_cluster.standard_sql.protocol.variables import Variables
+
+LIGHT_TEXT_MAX_CHARACTERS = 4_000
+"""A statement up to this length is quick to parse."""
 
 _NO_SNAPSHOT = "this port has no snapshots: as with READ COMMITTED, each statement sees the newest data"
 
@@ -45,7 +49,7 @@ class SqlSession:
         """Only queries wait for a place, so a client can end its transaction while the port is busy."""
 
         def parse_query(query: str) -> Query:
-            with self.guard.step():
+            with self.guard.step(is_light=len(query) <= LIGHT_TEXT_MAX_CHARACTERS):
                 return parse(query)
 
         return parse_statement(text, parse_query)
@@ -56,7 +60,7 @@ class SqlSession:
         self._refuse_if_failed(statement)
         if query := query_in(statement):
             declared = prepared.parameter_types
-            with self.guard.step():
+            with self.guard.step(is_light=reads_only_catalog(query.tree)):
                 description = self._engine.describe(query, [kind and kind.arrow for kind in declared])
             inferred = map(pg_type_of, description.parameters)
             prepared.parameter_types[: len(description.parameters)] = [
@@ -147,15 +151,16 @@ class SqlSession:
                 assert_never(statement)
 
     def _query(self, query: Query, parameters: Sequence[Parameter]) -> Outcome:
-        with self.guard.step():
+        is_light = reads_only_catalog(query.tree)
+        with self.guard.step(is_light=is_light):
             rows = self._engine.execute(query, parameters)
-        return Outcome("SELECT {}", RowStream(rows.schema, self._guarded_batches(rows), rows.close))
+        return Outcome("SELECT {}", RowStream(rows.schema, self._guarded_batches(rows, is_light=is_light), rows.close))
 
-    def _guarded_batches(self, rows: Rows) -> Iterator[pa.RecordBatch]:
+    def _guarded_batches(self, rows: Rows, *, is_light: bool) -> Iterator[pa.RecordBatch]:
         with rows:
             batches = iter(rows)
             while True:
-                with self.guard.step():
+                with self.guard.step(is_light=is_light):
                     batch = next(batches, None)
                 if batch is None:
                     return

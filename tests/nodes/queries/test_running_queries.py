@@ -4,8 +4,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 
 import pytest
+from structlog.testing import capture_logs
 
 from iotdb_cluster.query.scan import sources
+from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature
 from tests.nodes.asking import ask
 from tests.nodes.current_client import FLOAT, IDL, INT32, TEXT, V0_13, CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
@@ -61,9 +63,10 @@ def test_every_node_lists_the_queries_of_all_nodes(desk: Desk) -> None:
     begun(desk.session(1))
     for node in range(3):
         answer = desk.session(node).run("SHOW QUERY PROCESSLIST")
-        assert ["QueryId", "DataNodeId", "ElapsedTime", "Statement"] == list(answer.columns)
-        assert [TEXT.name, INT32.name, FLOAT.name, TEXT.name] == list(answer.dataTypeList)
-        (time, query_id, at, elapsed_s, text), itself = desk.session(node).rows("show queries")
+        assert ["QueryId", "DataNodeId", "ElapsedTime", "Statement", "User", "Address"] == list(answer.columns)
+        assert [TEXT.name, INT32.name, FLOAT.name, *[TEXT.name] * 3] == list(answer.dataTypeList)
+        (time, query_id, at, elapsed_s, text, *owner), itself = desk.session(node).rows("show queries")
+        assert [b"root", b"127.0.0.1"] == owner
         assert (SELECT, b"show queries") == (text.decode(), itself[4])
         assert (desk.nodes[1].node.identifier, desk.nodes[node].node.identifier) == (at, itself[2])
         assert 0 <= elapsed_s and time <= itself[0]
@@ -127,3 +130,18 @@ def test_users_see_and_stop_their_own_queries_unless_they_may_maintain(desk: Des
     assert [other] == list(listed(keeper))
     assert ["ok"] == answer_of(keeper, f"KILL QUERY '{listed(keeper)[other]}'")
     assert WAS_KILLED == desk.root.fetch(query).status.code
+
+
+def test_before_format_7_other_nodes_name_no_user(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Feature.QUERY_OWNERS, "first_format", NEWEST_FORMAT + 1)
+    begun(desk.session(1))
+    assert [None, b"root"] == [row[5] for row in desk.root.rows("SHOW QUERIES")]
+
+
+def test_a_timeout_is_logged_with_its_user(desk: Desk) -> None:
+    endless = f"SELECT count(s + 1) FROM root.watched.d0 GROUP BY ([0, {10**18}), 1ms) HAVING count(s + 1) > 1"
+    request = IDL.TSExecuteStatementReq(sessionId=0, statement=endless, statementId=1, fetchSize=1, timeout=1_000)
+    with capture_logs() as events:
+        desk.root.client.executeStatementV2(request)
+    (event,) = [event for event in events if event["event"] == "query_timed_out"]
+    assert ("root", "127.0.0.1", endless) == (event["user"], event["address"], event["statement"])

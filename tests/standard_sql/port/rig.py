@@ -51,6 +51,20 @@ class Port:
         login = {"user": "root", "password": "root", "dbname": "works", "autocommit": True}
         return psycopg.connect(host=IP, port=self.number, **login | options)
 
+    @contextmanager
+    def linked_to(self, node: RunningNode) -> Iterator[None]:
+        """Meanwhile, SHOW QUERIES and KILL QUERY of the node cover this port."""
+        node_end, own_end = socket.socketpair()
+        thread = threading.Thread(target=self.server.answer_node, args=(own_end,))
+        thread.start()
+        node._process._sql_link.connect(node_end)
+        try:
+            yield
+        finally:
+            node._process._sql_link.connect(None)
+            node_end.close()
+            thread.join(TIMEOUT_S)
+
     @property
     def running_count(self) -> int:
         """How many connections are in a call of their engine, or wait for one."""

@@ -73,7 +73,7 @@ def test_a_transaction_ends_while_all_places_are_taken(node, root):
         port.server._watchdog.places.take("anna", lambda: False)
         assert "BEGIN" == connection.execute("BEGIN; SET statement_timeout = 50").statusmessage
         with pytest.raises(QueryCanceled):
-            connection.execute("SELECT 1")
+            connection.execute("SELECT * FROM generate_series(1, 2)")
         assert "ROLLBACK" == connection.execute("ROLLBACK").statusmessage
 
 
