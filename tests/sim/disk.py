@@ -188,6 +188,7 @@ class SimDisk:
         self._unsynced_names: list[dict[str, _File | None]] = []
         self._crash_at: int | None = None
         self._refusals: list[tuple[str, str]] = []
+        self._misread: dict[str, tuple[_File, int]] = {}
 
     # -- the disk's own troubles ---------------------------------------------------------------------------------------
 
@@ -198,6 +199,7 @@ class SimDisk:
         failed sync was for still waits to be lost.
         """
         self.life += 1
+        self._misread.clear()
         self.open_files.clear()
         self._crash_at = None
         self._refusals.clear()
@@ -235,6 +237,17 @@ class SimDisk:
         offset = self._random.randrange(len(self._file(path).content))
         self.flip(path, offset, 1 << self._random.randrange(8))
         return offset
+
+    def misread(self, path: str, offset: int) -> None:
+        """Let reads find a flipped bit, until the file is replaced or the process ends.
+
+        A node that crashed before its repair would otherwise need an operator. `tests/damage` covers that case.
+        """
+        self._misread[path] = self._file(path), offset
+
+    @property
+    def misread_files(self) -> list[str]:
+        return sorted(path for path, (file, _) in self._misread.items() if self._files.get(path) is file)
 
     def put(self, path: str, data: bytes) -> None:
         """Set the durable content of a file, as if it had always been so."""
@@ -284,6 +297,9 @@ class SimDisk:
         """Bytes of a file from `offset`, at most `length`; fewer at its end."""
         self.counts["read"] += 1
         content = self._file(path).whole
+        if path in self.misread_files:
+            _, at = self._misread[path]
+            content = content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :]
         return content[offset:] if length is None else content[offset : offset + length]
 
     def uncache(self, path: str) -> None:

@@ -1,4 +1,6 @@
-"""A data file is damaged long before the next check of all files, and another node needs a copy of it."""
+"""A file is damaged long before the next check of all data files, and a start or another node needs it."""
+
+from collections.abc import Callable
 
 import pytest
 
@@ -60,7 +62,35 @@ def test_a_move_takes_another_source_if_one_serves_a_damaged_file_without_notici
     assert owners != scene.owners()
 
 
-def test_a_follower_gets_a_snapshot_although_the_files_of_its_leader_are_damaged() -> None:
+def damage_the_schema(node: SimNode, group: GroupId) -> None:
+    (path,) = (path for path in node.start_files() if path.startswith(f"data/{group}/schema-"))
+    node.disk.flip(path, 0)
+    node.damaged.add(path)
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_all_nodes_write_all_their_start_files_again(nodes: int) -> None:
+    scene = MovingScene(nodes, log_keep_entries=4).boot()
+    scene.write_everywhere()
+    scene.sql("FLUSH")
+    scene.settle()
+    for node in scene.nodes:
+        for path, length in node.start_files().items():
+            node.disk.flip(path, length // 2)
+
+    def is_repaired(node: SimNode) -> bool:
+        reported = node.node.report().start_files
+        return bool(reported) and all(file.rewritten_ms is not None for file in reported)
+
+    scene.until(lambda: all(map(is_repaired, scene.nodes)), 15_000)
+    scene.check_everything()
+
+
+@pytest.mark.parametrize("damage", [damage_all_files, damage_the_schema])
+def test_a_follower_gets_a_snapshot_although_the_files_of_its_leader_are_damaged(
+    damage: Callable[[SimNode, GroupId], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(repair, "START_FILES_AGAIN_MS", 10**9)
     scene = flushed_scene(log_keep_entries=2, databases=2)
     database = scene.space.databases[0]
     group = scene.owner(database)
@@ -71,7 +101,7 @@ def test_a_follower_gets_a_snapshot_although_the_files_of_its_leader_are_damaged
     while scene.member(leader, group).raft.log.snapshot.index <= behind:
         scene.write_until_taken(database)
     scene.run_ms(500)
-    damage_all_files(leader, group)
+    damage(leader, group)
 
     follower.start()
 

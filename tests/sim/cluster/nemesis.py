@@ -58,6 +58,9 @@ class Victim(Protocol):
     def damage_file(self) -> None:
         """Flip a bit in a data file that other nodes can replace."""
 
+    def damage_start_file(self) -> None:
+        """Flip a bit in a file that the running node can write again from its memory."""
+
 
 @dataclass(frozen=True, slots=True)
 class Battlefield:
@@ -344,9 +347,15 @@ def damaged_file(nemesis: Nemesis) -> Ending:
     return _nothing
 
 
+def damaged_start_file(nemesis: Nemesis) -> Ending:
+    """A flipped bit in the identity, the log, the meta snapshot, a manifest or a schema file."""
+    nemesis.any_node().damage_start_file()
+    return _nothing
+
+
 ALONE: Sequence[tuple[Fault, int]] = (
     (kill, 2), (cut_power, 4), (restart_storm, 1), (crash_at_step, 4), (stop, 1), (pause, 2), (failing_sync, 1),
-    (slow_disk, 1), (full_disk, 1), (storm, 2), (jump_clock, 1),
+    (slow_disk, 1), (full_disk, 1), (storm, 2), (jump_clock, 1), (damaged_start_file, 2),
 )  # fmt: skip
 """Faults that make sense for a single node, with how often they are drawn."""
 

@@ -11,6 +11,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.controllers import repair
 from iotdb_cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.errors import ClusterError, Fault
+from iotdb_cluster.logstore.segment import segment_name
 from iotdb_cluster.logstore.settings import JournalSettings
 from iotdb_cluster.logstore.trial import TRIAL_FILE
 from iotdb_cluster.node.cluster_node import ClusterNode
@@ -39,6 +40,7 @@ from tests.sim.cluster.watch import Watch, WatchedJournal
 from tests.sim.disk import SimDisk, SimulatedCrash
 
 repair.CHECK_AGAIN_MS = 2_000
+repair.START_FILES_AGAIN_MS = 4_000
 
 TURN_US = 20
 """What a turn takes at least."""
@@ -599,6 +601,24 @@ class SimNode:
             path = self._pace.choice(sorted(files))
             self.hardware.trace.note(self.place, "has a bad sector in", path, self.disk.flip_somewhere(path))
             self.damaged.add(path)
+
+    def damage_start_file(self) -> None:
+        """Flip a bit in a file that the running node can write again from its memory."""
+        if self.process is not None:
+            path, length = self._pace.choice(sorted(self.start_files().items()))
+            self.disk.misread(path, self._pace.randrange(length))
+            self.hardware.trace.note(self.place, "has a flipped bit in", path)
+
+    def start_files(self) -> dict[str, int]:
+        """The files that only a start reads, each with the length of the part that counts."""
+        segments = self.node.context.runtime.journal.durable_lengths()
+        lengths = {f"raft/{segment_name(sequence)}": length for sequence, length in segments.items()}
+        whole = ["identity", "raft/meta-snapshot"]
+        for member in self.node.groups:
+            whole.append(f"data/{member.group}/manifest")
+            if (schema := member.store._manifest.schema) and schema.size:
+                lengths[f"data/{member.group}/{schema.name}"] = schema.size
+        return lengths | {path: self.disk.size(path) for path in whole if self.disk.exists(path)}
 
     @property
     def damaged_files(self) -> list[str]:

@@ -484,8 +484,8 @@ class World:
             self.run_ms(busy_ms)
 
     def _damage(self) -> str | None:
-        damaged = [f"{node.place}: {node.damaged_files}" for node in self.nodes if node.is_alive and node.damaged_files]
-        return ", ".join(damaged) or None
+        damaged = {node.place: node.damaged_files + node.disk.misread_files for node in self.nodes if node.is_alive}
+        return ", ".join(f"{place}: {paths}" for place, paths in damaged.items() if paths) or None
 
     def converge(self) -> None:
         """One leader in each group, all logs and tables equal, nothing waits (invariant 30)."""
