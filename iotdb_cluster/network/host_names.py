@@ -33,7 +33,9 @@ class HostName:
     def __init__(self, name: str) -> None:
         self._name = name
         self._guard = threading.Lock()
-        self._look_up: threading.Thread | None = None
+        self._is_idle = threading.Event()
+        """Clear while a look-up runs."""
+        self._is_idle.set()
         self._begun_at_s = 0.0
         self._ended_at_s: float | None = None
         self._took_s = 0.0
@@ -48,13 +50,13 @@ class HostName:
 
         The first look-up of a name may outlast `timeout_s`. Otherwise a command could never use a slow name server.
         """
-        look_up = self._refresh(FRESH_S)
+        self._refresh(FRESH_S)
         if self._ended_at_s is None:
-            look_up.join()
+            self._is_idle.wait()
         elif not self._ips:
-            look_up.join(timeout_s)
+            self._is_idle.wait(timeout_s)
         elif self._took_s < REFRESH_WAIT_S:
-            look_up.join(max(0.0, self._begun_at_s + REFRESH_WAIT_S - time.monotonic()))
+            self._is_idle.wait(max(0.0, self._begun_at_s + REFRESH_WAIT_S - time.monotonic()))
         with self._guard:
             if not self._ips:
                 raise LookUpFailed(f"{self.trouble}: check the name, and the name servers of this machine")
@@ -86,27 +88,32 @@ class HostName:
         self._refresh(WATCH_S)
         return self.trouble
 
-    def _refresh(self, older_than_s: float) -> threading.Thread:
-        """Begin a look-up if one is due. Returns the thread of the latest one."""
+    def _refresh(self, older_than_s: float) -> None:
+        """Begin a look-up if one is due."""
         with self._guard:
             is_fresh = self._ended_at_s is not None and time.monotonic() - self._ended_at_s < older_than_s
-            if self._look_up is None or not (is_fresh or self._look_up.is_alive()):
-                self._begun_at_s = time.monotonic()
-                self._look_up = threading.Thread(target=self._ask_resolver, name="look_up", daemon=True)
-                self._look_up.start()
-            return self._look_up
+            if is_fresh or not self._is_idle.is_set():
+                return
+            self._is_idle.clear()
+            self._begun_at_s = time.monotonic()
+        try:
+            threading.Thread(target=self._ask_resolver, name="look_up", daemon=True).start()
+        except RuntimeError:
+            # Python starts no thread while it exits, but a program may write its last rows then.
+            self._ask_resolver()
 
     def _ask_resolver(self) -> None:
+        ips = self._ips
+        cause: str | None = "it was interrupted"
         try:
-            results = socket.getaddrinfo(self._name, None, type=socket.SOCK_STREAM)
+            ips = _look_up(self._name)
+            cause = None
         except OSError as error:
-            self._store(self._ips, error.strerror or str(error))
+            cause = error.strerror or str(error)
         except ValueError:
-            self._store(self._ips, "it is no valid host name")
-        else:
-            # This asks no server. Unlike `address[0]`, its result names the interface of a link-local address.
-            ips = (socket.getnameinfo(address, _NUMERIC)[0] for *_, address in results)
-            self._store(tuple(dict.fromkeys(ips)), None)
+            cause = "it is no valid host name"
+        finally:
+            self._store(ips, cause)
 
     def _store(self, ips: tuple[str, ...], error: str | None) -> None:
         with self._guard:
@@ -115,9 +122,15 @@ class HostName:
             self._failed_at_s = {ip: at_s for ip, at_s in self._failed_at_s.items() if ip in ips}
             self._ended_at_s = time.monotonic()
             self._took_s = self._ended_at_s - self._begun_at_s
+            self._is_idle.set()
 
 
-_NUMERIC = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
+def _look_up(name: str) -> tuple[str, ...]:
+    results = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    # This asks no server. Unlike `address[0]`, its result names the interface of a link-local address.
+    numeric = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
+    return tuple(dict.fromkeys(socket.getnameinfo(address, numeric)[0] for *_, address in results))
+
 
 host_name = lru_cache(NAMES_MAX_COUNT)(HostName)
 """The `HostName` that all connections of this process share."""

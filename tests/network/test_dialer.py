@@ -3,6 +3,7 @@
 import socket
 import threading
 from contextlib import ExitStack
+from unittest.mock import Mock
 
 import pytest
 
@@ -111,6 +112,12 @@ def test_a_refusal_names_the_addresses_and_a_slow_look_up(resolver, port, monkey
 def test_a_name_that_cannot_be_encoded_fails_like_an_unknown_one(port):
     with pytest.raises(LookUpFailed, match="no valid host name"):
         dial(("db1..test", port), TIMEOUT_S)
+
+
+def test_a_program_that_is_exiting_can_still_connect(resolver, port, monkeypatch):
+    thread = Mock(start=Mock(side_effect=RuntimeError("can't create new thread at interpreter shutdown")))
+    monkeypatch.setattr(host_names, "threading", Mock(wraps=threading, Thread=lambda **_: thread))
+    assert "127.0.0.1" == reached_ip(port)
 
 
 def test_the_own_node_is_reached_without_a_look_up(resolver, port, monkeypatch):

@@ -1,13 +1,7 @@
-"""Real partial cuts: each node has a network namespace, and nftables drops packets.
+"""Real partial cuts: each node has a network namespace, and nftables drops packets."""
 
-The test runs itself again in namespaces of its own, so it needs no privileges and cannot touch the machine's network.
-"""
-
-import subprocess
 import sys
 import time
-from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
@@ -15,13 +9,12 @@ from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from tests.process.clusters import GROUPS
-from tests.process.conftest import PROJECT, wait_for
+from tests.process.conftest import wait_for
+from tests.process.machines import CLIENT_PORT, PASSWORD, play
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
 IPS = ["10.77.0.1", "10.77.0.2", "10.77.0.3"]
-CLIENT_PORT = 55560
-PASSWORD = "not-the-default"
 WATCHED_S = 15
 RULES = {
     "nobody-calls-it": "ip saddr {{ {0}, {1} }} tcp dport {{ 9003, 40010 }} drop",
@@ -32,36 +25,7 @@ RULES = {
 
 @pytest.mark.parametrize("cut", RULES)
 def test_writes_resume_at_the_healthy_nodes_and_the_leaders_stay(cut, tmp_path):
-    isolated = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    command = [*isolated, sys.executable, "-m", __spec__.name, cut, tmp_path]
-    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
-    sys.stdout.write(done.stdout)
-    assert 0 == done.returncode, done.stderr
-
-
-def shell(script):
-    subprocess.run(["sh", "-ec", script], check=True)
-
-
-def start_node(ip, directory):
-    name = f"n{ip[-1]}"
-    shell(f"""
-        ip netns add {name}
-        ip link add {name} type veth peer name eth0 netns {name}
-        ip link set {name} master switch up
-        ip -n {name} address add {ip}/24 dev eth0
-        ip -n {name} link set eth0 up
-        ip -n {name} link set lo up
-    """)
-    (directory / "conf").mkdir(parents=True)
-    (directory / "conf" / "iotdb-cluster.yaml").write_text(
-        f"local_ip: {ip}\nseed_nodes: {','.join(f'{each}:9003:40010' for each in IPS)}\ndata_dir: {directory}\n"
-        f"cluster_secret: {'s' * 32}\npassword: {PASSWORD}\nhttp_port: 0\nrpc_port: 0\npg_port: 0\n"
-        f"log_file: {directory}/node.log\n"
-    )
-    return subprocess.Popen(
-        ["ip", "netns", "exec", name, sys.executable, "-m", "iotdb_cluster", "-s", "-c", directory / "conf"]
-    )
+    play(partial_cut, tmp_path, cut)
 
 
 def led_groups():
@@ -80,34 +44,25 @@ def takes_writes(ip):
     return True
 
 
-def play(cut, directory):
-    shell("mount -t tmpfs none /run; ip link add switch type bridge; ip address add 10.77.0.9/24 dev switch")
-    shell("ip link set switch up; ip link set lo up")
-    with ExitStack() as stack:
-        nodes = [start_node(ip, directory / ip) for ip in IPS]
-        for node in nodes:
-            stack.callback(node.kill)
-        wait_for(lambda: any(node.poll() for node in nodes) or all(map(takes_writes, IPS)), "all nodes take writes")
-        # Otherwise no write may need the node that is cut off.
-        wait_for(lambda: set(IPS) == {ip for group, (ip, _) in led_groups().items() if group}, "each node leads data")
-        leader, _ = led_groups()[None]
-        healthy = [ip for ip in IPS if ip != leader]
+def partial_cut(site, cut):
+    machines = site.machines(3)
+    site.init(machines, http_port=0, rpc_port=0, pg_port=0)
+    nodes = [machine.start() for machine in machines]
+    wait_for(lambda: any(node.poll() for node in nodes) or all(map(takes_writes, IPS)), "all nodes take writes")
+    # Otherwise no write may need the node that is cut off.
+    wait_for(lambda: set(IPS) == {ip for group, (ip, _) in led_groups().items() if group}, "each node leads data")
+    leader, _ = led_groups()[None]
+    healthy = [ip for ip in IPS if ip != leader]
 
-        rule = RULES[cut].format(*healthy)
-        table = f"table ip cut {{\nchain input {{\ntype filter hook input priority 0;\n{rule}\n}}\n}}\n"
-        subprocess.run(["ip", "netns", "exec", f"n{leader[-1]}", "nft", "-f", "-"], input=table, text=True, check=True)
-        begun_s = time.monotonic()
-        assert not takes_writes(healthy[0]), "the cut has no effect"
-        wait_for(lambda: all(map(takes_writes, healthy)), "writes resume")
-        sys.stdout.write(f"writes resumed after {time.monotonic() - begun_s:.1f} s\n")
+    machines[IPS.index(leader)].filter(RULES[cut].format(*healthy))
+    begun_s = time.monotonic()
+    assert not takes_writes(healthy[0]), "the cut has no effect"
+    wait_for(lambda: all(map(takes_writes, healthy)), "writes resume")
+    sys.stdout.write(f"writes resumed after {time.monotonic() - begun_s:.1f} s\n")
 
-        def is_steady():
-            before = led_groups()
-            time.sleep(WATCHED_S)
-            return before == led_groups() and all(map(takes_writes, healthy))
+    def is_steady():
+        before = led_groups()
+        time.sleep(WATCHED_S)
+        return before == led_groups() and all(map(takes_writes, healthy))
 
-        wait_for(is_steady, f"{WATCHED_S} s without a change of leaders")
-
-
-if __name__ == "__main__":
-    play(sys.argv[1], Path(sys.argv[2]))
+    wait_for(is_steady, f"{WATCHED_S} s without a change of leaders")
