@@ -6,7 +6,8 @@ from itertools import count, islice
 from iotdb_cluster.query.aggregate.local_aggregator import _Database
 from iotdb_cluster.query.plan import by_device
 from iotdb_cluster.query.remote.calls import ScanRequest
-from iotdb_cluster.query.scan import devices
+from iotdb_cluster.query.scan import devices, store_pages
+from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
 from iotdb_cluster.query.scan.sources import Sources
 from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.timeseries.read.device_scan import DeviceScanner
@@ -63,6 +64,11 @@ async def devices_end_with_their_page(*arguments):
     return positions, replace(page, resume=None)
 
 
+def aggregates_end_with_their_page(*arguments):
+    """A scan takes the first windows of a group for all."""
+    return replace(aggregate_page(*arguments), resume=None)
+
+
 def scan_skips_devices_that_have_moved(state, grants):
     """A scan asks the group that had a device at first, and that group does not check whether it still has."""
     home_of = _homes(state, grants)
@@ -105,6 +111,7 @@ BUGS = [
     (_bug(DeviceScanner, "page", next_page_skips_a_row, 20), _seeds_of(World)),
     (_bug(DeviceScanner, "page", next_page_repeats_its_device, 20), _seeds_of(World)),
     (_bug(by_device, "scan_devices", devices_end_with_their_page, 20), _seeds_of(World)),
+    (_bug(store_pages, "aggregate_page", aggregates_end_with_their_page, 20), _seeds_of(World)),
     (_bug(devices, "_homes", scan_skips_devices_that_have_moved, 20, also=_UNCHECKED), _seeds_of(SpreadWorld)),
 ]
 """Each with the seeds that must find it."""
