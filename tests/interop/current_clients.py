@@ -48,17 +48,23 @@ class Client(NamedTuple):
     takes_many_nodes: bool = True
 
 
+def python_environment(name: str, *packages: str) -> Path:
+    """The directory with the programs of a virtual environment that has these packages."""
+    with _installing(name) as directory:
+        if not (directory / "ready").exists():
+            _run([sys.executable, "-m", "venv", "--clear", directory])
+            pip = [directory / "bin" / "python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+            _run([*pip, *packages])
+            (directory / "ready").touch()
+    return directory / "bin"
+
+
 def python(version: str, *others: str) -> Client:
     """The Python client, in a virtual environment of its own."""
 
     def install() -> list[str]:
-        with _installing(f"python-{version}") as directory:
-            if not (directory / "ready").exists():
-                _run([sys.executable, "-m", "venv", "--clear", directory])
-                pip = [directory / "bin" / "python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-                _run([*pip, f"apache-iotdb=={version}", *others])
-                (directory / "ready").touch()
-        return [str(directory / "bin" / "python"), str(HERE / "python_client.py")]
+        programs = python_environment(f"python-{version}", f"apache-iotdb=={version}", *others)
+        return [str(programs / "python"), str(HERE / "python_client.py")]
 
     return Client(install)
 
