@@ -29,10 +29,18 @@ def time_texts(times: pa.Array) -> pa.Array:
 
 def timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
     """Times with a zone are shown in `time_zone`, with their offset."""
+    # The rows of many devices repeat their times.
+    encoded = times.dictionary_encode()
+    return _distinct_timestamp_texts(encoded.dictionary, time_zone).take(encoded.indices)
+
+
+def _distinct_timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
     numbers = times.cast(pa.int64())
     finite = _finite(numbers, per_day=DAY_S * SECOND_US)
     if times.type.tz is None:
         return _with_infinities(_clock_texts(finite), numbers)
+    if time_zone == "UTC":
+        return _with_infinities(pc.binary_join_element_wise(_clock_texts(finite), "+00", ""), numbers)
     offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, fixed_zone(time_zone) or ZoneInfo(time_zone))
     distinct, positions = np.unique(offsets_s, return_inverse=True)
     suffixes = pa.array(map(_offset_text, distinct.tolist()), pa.string()).take(positions)
@@ -64,15 +72,18 @@ def _is_infinite(numbers: pa.Array) -> pa.Array:
 
 def _finite(numbers: pa.Array, *, per_day: int) -> pa.Array:
     """Replace infinities by nulls. Raises `PgError` for years that have no four digits."""
+    if _have_usual_years(numbers, per_day=per_day):
+        return numbers
     finite = pc.if_else(_is_infinite(numbers), None, numbers)
-    bounds = pc.min_max(finite).as_py()
-    if (
-        bounds["min"] is not None
-        and not _FIRST_DAY <= bounds["min"] // per_day <= bounds["max"] // per_day <= _LAST_DAY
-    ):
+    if not _have_usual_years(finite, per_day=per_day):
         text = "a time is outside the years 1 to 9999: exclude it with WHERE, or select extract(epoch FROM time)"
         raise PgError(SqlState.DATETIME_FIELD_OVERFLOW, text)
     return finite
+
+
+def _have_usual_years(numbers: pa.Array, *, per_day: int) -> bool:
+    bounds = pc.min_max(numbers).as_py()
+    return bounds["min"] is None or _FIRST_DAY <= bounds["min"] // per_day <= bounds["max"] // per_day <= _LAST_DAY
 
 
 def _with_infinities(texts: pa.Array, numbers: pa.Array) -> pa.Array:

@@ -207,10 +207,13 @@ class Queries:
     def _subqueries(self) -> str:
         edge = f"SELECT {self._pick(['min', 'max'])}(time) AS t FROM {self._pick('me')} {self._where()}"
         number = self._pick("xfnk")
+        side = self._pick(["", "LEFT", "RIGHT"])
+        groups = f"SELECT line, {self._pick(['sum(k)', 'count(*) OVER ()'])} FROM m {self._where()} GROUP BY 1"
         same_line = f"m.line = e.line AND {self._condition('m.')}"
         return self._pick(
             [
                 f"SELECT * FROM m WHERE time = ({edge})",
+                f"SELECT e.time, g.* FROM e {side} JOIN ({groups}) g ON e.line = g.line {self._where('e.')}",
                 f"SELECT site, sum(n) FROM m WHERE line IN (SELECT DISTINCT line FROM m {self._where()}) GROUP BY 1",
                 f"SELECT count(*), max(x) FROM m WHERE time > ({edge}) - interval '3 hours' AND {self._condition()}",
                 f"WITH edge AS ({edge}) SELECT time, site FROM m WHERE time <= (SELECT t FROM edge)",

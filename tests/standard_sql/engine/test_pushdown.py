@@ -23,6 +23,7 @@ START = 1_729_980_000_000
 TWO = f"from {START + 2 * HOUR}"
 LATE = "time >= '2024-10-27 00:00Z'"
 HOURLY = "SELECT time_bucket('1 hour', time) AS hour, count(*) FROM pump GROUP BY 1"
+MAXIMA = "SELECT id, max(flow) AS flow FROM pump GROUP BY id"
 NEWEST = "SELECT time, flow FROM pump p WHERE {} ORDER BY time DESC, p.id LIMIT 1"
 
 
@@ -104,6 +105,11 @@ def test_columns_devices_and_times(plant, sql, part):
         ("JOIN pump b USING (id, time) WHERE b.id = 'b'", ["1 of 4", "1 of 4"]),
         ("LEFT JOIN pump b ON a.id = b.id AND b.id = 'c'", ["4 of 4", "1 of 4"]),
         ("ASOF JOIN pump b ON a.id = b.id AND a.time > b.time WHERE a.id = 'a'", ["1 of 4", "1 of 4"]),
+        (f"JOIN LATERAL ({MAXIMA}) b ON a.id = b.id WHERE a.id = 'b'", ["1 of 4", "1 of 4"]),
+        (f"JOIN ({MAXIMA} ORDER BY id LIMIT 1) b ON a.id = b.id WHERE a.id = 'b'", ["1 of 4", "4 of 4"]),
+        (", LATERAL (SELECT * FROM pump WHERE id = a.id ORDER BY time LIMIT 2) b WHERE a.id = 'c'", ["1 of 4"] * 2),
+        ("JOIN (SELECT * FROM pump WHERE id = 'b' ORDER BY time LIMIT 1) b USING (id)", ["1 of 4", "1 of 4"]),
+        ("JOIN (SELECT 'a' AS id, flow FROM pump WHERE id = 'b') b USING (id)", ["4 of 4", "1 of 4"]),
         ("FULL JOIN pump b ON a.time = b.time AND a.id = 'a' AND b.id = 'c'", ["4 of 4", "4 of 4"]),
         (f"ASOF JOIN pump b ON a.id = b.id AND a.time > b.time WHERE b.{LATE}", ["times: all", "times: all"]),
     ],
@@ -184,6 +190,11 @@ def test_conditions_on_values(plant, condition, tests):
     check(plant, f"SELECT time, id FROM pump WHERE {condition}", f"values: {tests}" if tests else "all; columns")
 
 
+def test_an_unwrapped_table_is_not_taken_for_a_with_query_of_its_name(plant):
+    queries = "a AS (SELECT * FROM pump), pump AS (SELECT * FROM pump WHERE id = 'b'), c AS (SELECT count(*) FROM a)"
+    check(plant, f"WITH {queries} SELECT * FROM c", "Aggregates of pump; devices: 4 of 4", "1 of 4")
+
+
 def test_series_of_several_types_in_one_measurement(database):
     values = {"INT32": 7, "INT64": 2**40, "FLOAT": 0.1, "DATE": "'2024-03-05'", "TEXT": "'x'", "TIMESTAMP": 5}
     for time, (kind, value) in enumerate(values.items()):
@@ -202,7 +213,7 @@ def test_series_of_several_types_in_one_measurement(database):
 @pytest.mark.parametrize(
     ("sql", "part"),
     [
-        ("SELECT * FROM pump ORDER BY time DESC, id LIMIT 4", "newest rows: 4"),
+        ("SELECT * FROM pump WHERE 1 = 1 ORDER BY time DESC, id LIMIT 4", "newest rows: 4"),
         ("SELECT time AS t, id FROM pump WHERE flow > 1 ORDER BY t, 2 LIMIT 2 OFFSET 2", "oldest rows: 4"),
         ("SELECT time FROM pump ORDER BY 1 DESC FETCH FIRST ROW ONLY", "newest rows: 1"),
         (
@@ -211,6 +222,7 @@ def test_series_of_several_types_in_one_measurement(database):
         ),
         ("SELECT time FROM pump WHERE note LIKE 'b%' ORDER BY time DESC LIMIT 2", "all; columns"),
         ("SELECT * FROM (SELECT id, time FROM pump) p ORDER BY time, id LIMIT 2", "oldest rows: 2"),
+        ("SELECT time FROM pump WHERE 1 = 0 ORDER BY time LIMIT 2", "all; columns"),
         ("SELECT -strokes AS time FROM pump ORDER BY time LIMIT 2", "all; columns"),
         ("SELECT time, count(*) OVER () FROM pump ORDER BY time LIMIT 2", "all; columns"),
         ("SELECT DISTINCT time FROM pump ORDER BY time LIMIT 4", "oldest windows: 4"),
@@ -244,6 +256,7 @@ def test_limits(plant, sql, part):
         ("SELECT id FROM pump a WHERE flow > (SELECT avg(flow) FROM pump WHERE id = a.id)", ["Rows", "groups: id"]),
         ("SELECT * FROM pump WHERE id IN (SELECT id FROM pump WHERE strokes > 99)", ["strokes > 99", "1 of 4"]),
         ("SELECT * FROM pump WHERE id NOT IN (SELECT id FROM pump WHERE id = 'x')", ["4 of 4", "0 of 4"]),
+        ("SELECT id FROM pump WHERE id = (SELECT 'A' COLLATE nocase)", ["4 of 4"]),
         ("SELECT id FROM pump WHERE time < (SELECT 'infinity'::timestamptz)", ["times: all"]),
     ],
 )

@@ -18,7 +18,6 @@ from iotdb_cluster.standard_sql.engine.templates import (
     filled,
     function_name,
     put,
-    rewritten,
     without_parentheses,
 )
 
@@ -74,7 +73,10 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
             return cast(instant, "DATE" if name == "current_date" else "TIMESTAMP")
         return node
 
-    return rewritten(tree, fixed)
+    for node in list(tree.find_all(exp.Func)):
+        if (constant := fixed(node)) is not node:
+            node.replace(constant)
+    return tree
 
 
 def _sum_or_difference(node: exp.Add | exp.Sub, types: Types) -> exp.Expr:

@@ -117,7 +117,7 @@ def _inherited(select: exp.Select, tables: Sequence[exp.Table]) -> Iterator[exp.
     if outer is None:
         return
     for condition in conditions_on(outer, tables):
-        origins = {each.name: _origin_of(each.name, select) for each in condition.find_all(exp.Column)}
+        origins = {each.name: origin_of(each.name, select) for each in condition.find_all(exp.Column)}
         if None not in origins.values():
             holder = exp.Paren(this=condition.copy())
             for each in list(holder.find_all(exp.Column)):
@@ -137,7 +137,7 @@ def only_use_of(select: exp.Select) -> exp.Expr | None:
     return uses[0] if len(uses) == 1 and not parent.parent.recursive else None
 
 
-def _origin_of(name: str, select: exp.Select) -> str | None:
+def origin_of(name: str, select: exp.Select) -> str | None:
     """The column of FROM that a SELECT returns unchanged under a name."""
     stars = [item for item in select.expressions if item.is_star]
     named = [item for item in select.expressions if item.alias_or_name.lower() == name.lower()]

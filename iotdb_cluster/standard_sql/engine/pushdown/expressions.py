@@ -143,3 +143,12 @@ def own_columns(node: exp.Expr, select: exp.Select) -> list[exp.Column]:
     """The columns in a clause of a SELECT of one table, without those that name a table of an outer query."""
     qualifiers = ("", select.args["from_"].this.alias_or_name.lower())
     return [each for each in node.find_all(exp.Column) if each.table.lower() in qualifiers]
+
+
+def has_independent_rows(select: exp.Select) -> bool:
+    """True if each row of a SELECT is computed from one row or one group of its source, and from no others."""
+    group = select.args.get("group")
+    if group is not None and not has_only(group, "expressions"):
+        return False
+    across_groups = (exp.Window, exp.Rollup, exp.Cube, exp.GroupingSets)
+    return all(_lacks(clause, (*_OPAQUE, *across_groups)) for clause in clauses_of(select))

@@ -36,6 +36,8 @@ def flatten_around(node: exp.Table, table: Table) -> None:
             items = [map(unqualified, inner.expressions) if item.is_star else [item] for item in outer.expressions]
             outer.set("expressions", [each for expanded in items for each in expanded])
         node.set("alias", exp.TableAlias(this=exp.to_identifier(use.alias_or_name, quoted=True)))
+        # In its new place, the bare name could be that of a WITH query.
+        node.set("db", exp.to_identifier(table.schema_name, quoted=True))
         use.replace(node)
 
 

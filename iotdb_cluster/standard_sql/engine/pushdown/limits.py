@@ -12,9 +12,9 @@ from iotdb_cluster.standard_sql.engine.pushdown.buckets import bucket_in
 from iotdb_cluster.standard_sql.engine.pushdown.expressions import (
     clauses_of,
     column_in,
+    has_independent_rows,
     has_only,
     is_scalar,
-    is_transparent,
     sort_key,
     unqualified,
     where_of,
@@ -89,16 +89,12 @@ def _keeps_all_buckets(select: exp.Select) -> bool:
     """True if no bucket is filtered out, and the rows of a bucket do not depend on other buckets."""
     if where_of(select) or not has_only(select, *_CLAUSES, "group", "distinct"):
         return False
-    group = select.args.get("group")
-    if group is not None and not has_only(group, "expressions"):
-        return False
     if (distinct := select.args.get("distinct")) is not None:
         # DuckDB also accepts an order by an expression that DISTINCT does not select.
         key = sort_key(select.args["order"].expressions[0].this, select)
         if distinct.args.get("on") or key not in [item.unalias() for item in select.expressions]:
             return False
-    across_buckets = (exp.Window, exp.Rollup, exp.Cube, exp.GroupingSets)
-    return all(is_transparent(clause) and clause.find(*across_buckets) is None for clause in clauses_of(select))
+    return has_independent_rows(select)
 
 
 def _head_of(select: exp.Select) -> _Head | None:

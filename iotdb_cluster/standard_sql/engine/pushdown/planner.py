@@ -9,6 +9,7 @@ from iotdb_cluster.standard_sql.engine.pushdown.aggregates import push_aggregate
 from iotdb_cluster.standard_sql.engine.pushdown.conditions import conditions_on
 from iotdb_cluster.standard_sql.engine.pushdown.expressions import (
     clauses_of,
+    is_constant,
     is_plain_relation,
     only_reader_of,
     set_where,
@@ -34,22 +35,28 @@ def plan_scans(tree: exp.Expr, tables: Sequence[tuple[exp.Table, Table]], statem
         flatten_around(node, table)
 
     nodes = [node for node, _ in tables]
-    selections: list[tuple[exp.Table, Selection]] = []
+    selections: dict[int, Selection] = {}
     for node, table in tables:
         tests_values = takes_clauses and not _may_merge_fields(node, table)
         selection, applied = selection_of(table, conditions_on(node, nodes), statement, tests_values=tests_values)
-        selections.append((node, selection))
-        if applied and (select := only_reader_of(node)) is not None:
+        selections[id(node)] = selection
+        if (select := only_reader_of(node)) is not None:
             removed = set(map(id, applied))
-            set_where(select, [each for each in where_of(select) if id(each) not in removed])
+            kept = [each for each in where_of(select) if id(each) not in removed and not _is_true(each, statement)]
+            set_where(select, kept)
 
     names = {identifier.name.lower() for identifier in tree.find_all(exp.Identifier)}
+    plain_scans = [RowScan(with_partners(node, selections), _columns_of(node, table, names)) for node, table in tables]
     scans = []
-    for node, selection in selections:
-        rows = RowScan(with_partners(node, selection, selections), _columns_of(node, selection.table, names))
+    for node, rows in zip(nodes, plain_scans, strict=True):
         select = only_reader_of(node)
         scans.append(rows if select is None else _scan_for(select, rows, statement, takes_clauses=takes_clauses))
     return scans
+
+
+def _is_true(condition: exp.Expr, statement: Statement) -> bool:
+    """Tools write `1 = 1` for a filter that is not set."""
+    return is_constant(condition) and statement.evaluate_once(exp.Select(expressions=[condition.copy()])) == [(True,)]
 
 
 def _scan_for(select: exp.Select, rows: RowScan, statement: Statement, *, takes_clauses: bool) -> Scan:

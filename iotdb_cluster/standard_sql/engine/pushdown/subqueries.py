@@ -79,7 +79,8 @@ def _by_itself(node: exp.Subquery) -> exp.Expr | None:
     while pending:
         part = pending.pop()
         # The part runs again if it gives no constants, or if the rest of the statement reads it, too.
-        if not is_repeatable(part):
+        # A constant would lose a collation.
+        if not is_repeatable(part) or part.find(exp.Collate) is not None:
             return None
         own = {id(cte) for cte in part.find_all(exp.CTE)}
         for cte in filter(None, map(cte_of, part.find_all(exp.Table))):
