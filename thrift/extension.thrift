@@ -595,7 +595,7 @@ struct PipeAnswer {
   2: optional binary body
   /** with an error: the pipe cannot go on until a person has decided something */
   3: optional bool isFinal
-  /** from format 7 on, with the view of an outgoing pipe: its notes and losses */
+  /** from format 7 on, with a view: the part that senders of release 0.5.0 cannot read */
   4: optional binary notes
 }
 

@@ -2,9 +2,10 @@
 
 import pytest
 
+from iotdb_cluster.client.admin.health.pipe_checks import drop_advice
 from tests.certificates import issued
 from tests.nodes.rig import IP
-from tests.pipe.rig import EIGHT, SOURCE, TARGET, Command, Site, sending, site
+from tests.pipe.rig import EIGHT, SOURCE, TARGET, Command, Site, pipe_line, sending, site
 from tests.process.conftest import wait_for
 from tests.project.pages import PROJECT, blocks_in, missing_line
 from tests.project.plant import recipe
@@ -101,6 +102,24 @@ def test_the_advice_for_a_left_out_series_keeps_the_history_of_the_centre(edge, 
         edge.wait_until_delivered()
     with Site(centre.addresses, "root.archive") as archive:
         assert (history, collected) == (archive.content(), centre.content())
+
+
+@pytest.mark.long
+def test_a_backup_before_drop_pipe_has_the_unsent_points_that_then_expire(centre, tmp_path):
+    """`pipe_lagging` and `job_silent` give this advice, too."""
+    with site(tmp_path / "edge", SOURCE, ttl_check_interval_ms=1_000) as edge:
+        edge.put("press.bar", [1])
+        Command(tmp_path, pipe_line(edge.nodes, centre.nodes, "--once")).ends_with(0)
+        edge.put("press.bar", [2, 3])
+        edge.execute(f"SET TTL TO {SOURCE}.press 3600000")
+        with edge.collecting("meter.kwh") as collected:
+            wait_for(lambda: ("press.bar", 1) not in edge.content(), "the sent point expires")
+            Command(tmp_path, f"iotdb-cluster backup saved --node {edge.nodes}").ends_with(0)
+            edge.execute(drop_advice("ulm").partition("and run ")[2])
+        wait_for(lambda: collected == edge.content(), "the unsent points expire")
+    with site(tmp_path / "restored", SOURCE) as restored:
+        Command(tmp_path, f"iotdb-cluster restore saved --without-ttl --node {restored.nodes}").ends_with(0)
+        assert {("press.bar", 2), ("press.bar", 3)} <= restored.content().keys()
 
 
 @pytest.mark.long
