@@ -7,6 +7,7 @@ from typing import Any
 import structlog
 
 from iotdb_cluster.errors import (
+    ChangeRunning,
     MalformedInput,
     MetadataRefused,
     NotReady,
@@ -257,6 +258,7 @@ _CLASSES: dict[int, type[RequestError]] = {
     StatusCode.PATH_NOT_EXIST_ERROR: PathNotFound,
     StatusCode.METADATA_ERROR: MetadataRefused,
     StatusCode.STORAGE_GROUP_ERROR: StorageGroupUnknown,
+    StatusCode.STILL_EXECUTING_STATUS: ChangeRunning,
     StatusCode.TIME_OUT: OutcomeUnknown,
     StatusCode.NO_LEADER: SlotMoving,
 }
