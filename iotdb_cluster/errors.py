@@ -60,6 +60,7 @@ class ErrorKind(IntEnum):
     BLOCK_MUST_BE_SPLIT = 104
     BELOW_SERIES = 105
     NEEDS_QUOTES = 106
+    TYPE_CHANGED = 107
 
 
 class ClusterError(Exception):
@@ -163,6 +164,12 @@ class WrongType(ValueRefused):
     """A typed value that does not convert to the type of its series."""
 
     code = StatusCode.METADATA_ERROR
+
+
+class TypeChanged(RequestError):
+    """A series was widened after a reader had found it. The reader must begin again."""
+
+    kind = ErrorKind.TYPE_CHANGED
 
 
 class OutOfTtl(RequestError):

@@ -1,7 +1,7 @@
 """The files of a published copy: one schema for a database, and one Parquet file for each day in UTC."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from datetime import date, timedelta
 from itertools import chain, count, pairwise
 from pathlib import Path
@@ -23,11 +23,13 @@ from iotdb_cluster.columns.arrow_arrays import (
 )
 from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column
+from iotdb_cluster.columns.widening import with_moved_values
 from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import name_of, node_of, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
+from iotdb_cluster.types.widening import former_types, wider_types
 
 _EPOCH = date(1970, 1, 1)
 BEFORE_CALENDAR, AFTER_CALENDAR = (date.min - _EPOCH).days - 1, (date.max - _EPOCH).days + 1
@@ -58,23 +60,34 @@ def day_of(directory: str) -> int | None:
 class DayFormat:
     """The columns of a database: `device`, `time`, one for each name and type of a measurement, and one for each tag.
 
-    `earlier` is the schema of published rows that stay, even if their series are gone.
+    `earlier` is the schema of published rows that stay, even if their series are gone. Its `widened` columns are
+    left out, and their values go into the columns of the wider types.
     """
 
     def __init__(
-        self, series: Iterable[TimeseriesSchema], tags: DeviceTags, precision: Precision, earlier: Any = None
+        self,
+        series: Iterable[TimeseriesSchema],
+        tags: DeviceTags,
+        precision: Precision,
+        earlier: Any = None,
+        widened: Container[ColumnKey] = (),
     ) -> None:
         self.precision = precision
         self.tags = tags
+        self._wide_keys: set[ColumnKey] = set()
         self._types: dict[ColumnKey, Any] = {}
         for one in series:
+            key = split_series(one.path)[1], one.data_type
             is_binary = one.logical_type is LogicalType.BLOB
-            self._add_column((split_series(one.path)[1], one.data_type), is_binary=is_binary)
+            self._add_column(key, is_binary=is_binary)
+            if former_types(one.data_type, one.props):
+                self._wide_keys.add(key)
         tag_keys = set(tags.keys)
         if earlier is not None:
             tag_keys.update(_tags_in(earlier))
             for key, name in self._measurements_in(earlier).items():
-                self._add_column(key, is_binary=earlier.field(name).type == pa.binary())
+                if key not in widened:
+                    self._add_column(key, is_binary=earlier.field(name).type == pa.binary())
         self._types, self._tag_keys = dict(sorted(self._types.items())), sorted(tag_keys)
         self.schema = self._schema()
         self.rows_in_memory = max(1, CELLS_IN_MEMORY // len(self.schema))
@@ -143,7 +156,23 @@ class DayFormat:
             self.tags.remember(key, devices, table[name].take(ends - 1).to_pylist())
         names = self._measurements_in(table.schema)
         columns = {key: column_from_arrow(table[name], key[1]) for key, name in names.items()}
-        return DeviceRows(tuple(devices), ends.astype(ENDS), column_from_arrow(table["time"], None).values, columns)
+        rows = DeviceRows(tuple(devices), ends.astype(ENDS), column_from_arrow(table["time"], None).values, columns)
+        return self._without_outdated_columns(rows)
+
+    def _without_outdated_columns(self, rows: DeviceRows) -> DeviceRows:
+        for key in sorted(rows.columns.keys() - self._types.keys()):
+            wider = [data_type for data_type in wider_types(key[1]) if (key[0], data_type) in self._types]
+            if wider:
+                rows = with_moved_values(rows, key, wider[0], np.ones(len(rows), np.bool_))
+        return rows
+
+    def outdated_columns(self, earlier: Any) -> dict[ColumnKey, str]:
+        """The names of the columns of a published file whose type no series has any more, because of a widening."""
+        return {
+            key: name
+            for key, name in self._measurements_in(earlier).items()
+            if key not in self._types and any((key[0], wider) in self._wide_keys for wider in wider_types(key[1]))
+        }
 
     def _measurements_in(self, schema: Any) -> dict[ColumnKey, str]:
         """The name of each measurement's column in a published file."""

@@ -4,7 +4,7 @@ A day can have expired in part: up to some hour, or only for some devices. So it
 old file, and all rows that the cluster has now.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -15,14 +15,39 @@ import pyarrow.parquet as pq
 from iotdb_cluster.backup.day_files import DayFormat
 from iotdb_cluster.backup.places import Place
 from iotdb_cluster.backup.rows import interleaved
-from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.arrow_arrays import column_from_arrow
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.ttl_rules import expired_for
 
 
 def published_schema(place: Place, path: str) -> Any:
     with _opened(place, path) as file:
         return file.schema_arrow
+
+
+def widened_columns(place: Place, paths: Sequence[str], form: DayFormat) -> set[ColumnKey]:
+    """The columns of some published files that can follow their widened series. `form` has only the live series.
+
+    The cluster has not checked the integers that had expired. A column with one that would be rounded stays.
+    """
+    widened = set(form.outdated_columns(published_schema(place, paths[0])))
+    for path in paths:
+        if all(data_type is not DataType.INT64 for _, data_type in widened):
+            break
+        with _opened(place, path) as file:
+            for key, name in form.outdated_columns(file.schema_arrow).items():
+                if key[1] is DataType.INT64 and _has_rounded(file, name):
+                    widened.discard(key)
+        place.release(path)
+    return widened
+
+
+def _has_rounded(file: Any, name: str) -> bool:
+    tables = (file.read_row_group(number, [name]) for number in range(file.num_row_groups))
+    return any(are_rounded(column_from_arrow(table[name], DataType.INT64)).any() for table in tables)
 
 
 def with_expired_rows(

@@ -19,12 +19,14 @@ from iotdb_cluster.backup.saved_rows import files_within, renamed_path, runs_in,
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, fitting, native
+from iotdb_cluster.columns.widening import are_rounded, check_no_wider
 from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType, Measurement
 from iotdb_cluster.types.ttl_rules import expired_for
+from iotdb_cluster.types.widening import may_round, widening_advice
 
 _NOT_CHOSEN, _NO_PLACE = -1, -2
 """In place of the type of a live series: the merge leaves this series out, or no live series can take its values."""
@@ -188,12 +190,15 @@ class Merger:
         if now is None:
             return f"{path} cannot be created, because other series lie above or below it now"
         saved = next(each.sql_type for each in self._measurements_of(device) if each.name == name)
-        return f"{path} was {saved.name}, and is {now.name} now"
+        return f"{path} was {saved.name}, and is {now.name} now{widening_advice(now, saved)}"
 
     def _merge(self, rows: DeviceRows) -> None:
         missing = {key: _valid_of(column).copy() for key, column in rows.columns.items()}
         differing = {key: np.zeros(len(rows), np.bool_) for key in rows.columns}
         for positions, live_columns in self._live.overlaps(rows):
+            for key, is_missing in missing.items():
+                # The points of a series that was widened meanwhile would seem to be missing, and would be replaced.
+                check_no_wider(live_columns, key, is_missing[positions])
             for key in live_columns.keys() & rows.columns.keys():
                 live = live_columns[key]
                 in_both = _valid_of(live) & missing[key][positions]
@@ -229,6 +234,8 @@ def _converted(values: Values, saved_type: DataType, live_type: DataType) -> tup
     """Numbers in another type, and which of them it holds exactly. A restore must never round."""
     if saved_type is live_type:
         return values, True
+    if may_round(saved_type, live_type):
+        return native(values, live_type), ~are_rounded(Column(values))
     with np.errstate(invalid="ignore", over="ignore"):
         converted = values.astype(NATIVE[live_type])
         is_exact = fitting(values, live_type) & fitting(converted, saved_type)

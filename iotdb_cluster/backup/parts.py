@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.controllers.retention.expiry import expiry_in
 from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.state import MetaState
@@ -33,6 +34,9 @@ class Part:
     node: int
     content: MoveContent
     buckets: Buckets
+
+    def widened_series(self) -> WidenedSeries:
+        return next((database.widened for database in self.content.databases), NONE_WIDENED)
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -11,7 +11,7 @@ from typing import Any
 
 from iotdb_cluster.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, DayFormat, by_day
 from iotdb_cluster.backup.device_tags import DeviceTags
-from iotdb_cluster.backup.expired_points import published_schema, with_expired_rows
+from iotdb_cluster.backup.expired_points import published_schema, widened_columns, with_expired_rows
 from iotdb_cluster.backup.parts import OfferedPart, Part, expired_times
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
@@ -88,7 +88,7 @@ class Publisher:
         update.changed, form = changed, update.form
         days_of = {(part, file): form.days_of(file) for part in parts for file in part.content.files}
         inputs = {_input_digest(*each): days for each, days in days_of.items()}
-        columns = self._columns_digest(path, form)
+        columns = self._columns_digest(path, form, parts)
         spans = [*before.stale, *((day, day) for day in update.days.symmetric_difference(before.days))]
         spans += [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
         # The gaps between the gaps are the same days, sorted and joined.
@@ -121,15 +121,20 @@ class Publisher:
         expired = latest_expiry(before.expired, expired_times(state, path, parts)) if copy.keeps_expired else {}
         update = _Update(path, new_form(), expired, copy.days_of(path))
         # All days have the same columns. After an interrupted run, the oldest day still has those of the kept rows.
-        if update.days and update.may_have_expired_rows(min(update.days)):
-            update.form = new_form(published_schema(copy.place, copy.path_of(path, min(update.days))))
+        if kept := [copy.path_of(path, day) for day in sorted(update.days) if update.may_have_expired_rows(day)]:
+            widened = widened_columns(copy.place, kept, update.form)
+            update.form = new_form(published_schema(copy.place, kept[0]), widened)
         return update
 
-    def _columns_digest(self, path: str, form: DayFormat) -> str:
+    def _columns_digest(self, path: str, form: DayFormat, parts: Sequence[Part]) -> str:
         """If it changes, every day may differ."""
         of_series = sorted((device, tags) for device, tags in form.tags.of_series.items() if tags)
         of_paths = self.source.state.tag_keys.below(path)
-        return _digest(form.schema.names, form.schema.types, of_series, of_paths, self.copy.keeps_expired)
+        # While other devices keep the old type, a widening moves values between columns that both exist.
+        widened = sorted(
+            (device, sorted(keys)) for part in parts for device, keys in part.widened_series().of_device.items()
+        )
+        return _digest(form.schema.names, form.schema.types, of_series, of_paths, self.copy.keeps_expired, *widened)
 
     def _rows(self, part: OfferedPart, root: str, path: str, inputs: list[_Input], span: Span) -> Iterator[DeviceRows]:
         """Pull the files of one part among `inputs`, and remove its other ones."""
@@ -138,7 +143,7 @@ class Publisher:
             self.scratch.remove(f"{directory}/{name}")
         for file in files:
             part.pull(file, self.scratch, f"{directory}/{file.name}")
-        return final_rows(self.scratch, root, files, part.content.deletions, span, part.buckets)
+        return final_rows(self.scratch, root, files, part.content.deletions, part.widened_series(), span, part.buckets)
 
     def _make_day(self, update: _Update, day: int, tables: Iterable[Any]) -> None:
         """Give a day the rows that the cluster has, and its expired ones. Without any row, it is removed."""

@@ -1,10 +1,10 @@
 """The points of a database, from its data files: each once, after overwrites and deletions."""
 
 from collections.abc import Container, Iterable, Iterator, Sequence
-from functools import partial
 
 from iotdb_cluster.backup.parts import ALL_BUCKETS
 from iotdb_cluster.columns.blocks import DeviceRows
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.timeseries.jobs.compaction import pieces_of
 from iotdb_cluster.timeseries.memory.deletions import Deletion
 from iotdb_cluster.timeseries.parquet.file_health import FileHealth
@@ -36,6 +36,7 @@ def final_rows(
     directory: str,
     files: Sequence[DataFile],
     deletions: Sequence[Deletion],
+    widened: WidenedSeries,
     span: tuple[int, int] = (LEAST_TIME, GREATEST_TIME),
     buckets: Buckets = ALL_BUCKETS,
     only: Container[str] | None = None,
@@ -51,7 +52,10 @@ def final_rows(
     if only is not None:
         devices = frozenset(device for device in devices if device in only)
     own = [source for source in sources if not devices.isdisjoint(source[1].devices)]
-    select = partial(select_devices, devices=devices)
+
+    def select(rows: DeviceRows) -> DeviceRows:
+        return widened.convert(select_devices(rows, devices))
+
     pieces = [pieces_of(opened, source, deletions, span, select, devices) for source in own]
     for rows in merged(pieces, StoreSettings().rows_per_row_group_with(widest)):
         if len(kept := rows.with_values()):

@@ -48,12 +48,14 @@ def saved_rows(
     """The final rows of all or some devices within a span of time. Raises `Corruption`."""
     place = archive.place
     for part in parts:
+        deletions = part.content.deletions
+        widened = part.widened_series()
         for files in overlapping(files_within(part, span)):
             for file in files:
                 archive.fetch(file)
             with _decoding(archive, files):
                 _check_size(archive, files)
-                yield from final_rows(place.disk, FILES, files, part.content.deletions, span, part.buckets, devices)
+                yield from final_rows(place.disk, FILES, files, deletions, widened, span, part.buckets, devices)
             for file in files:
                 place.release(path_of(file))
 

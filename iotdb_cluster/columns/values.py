@@ -7,6 +7,7 @@ import math
 import re
 import struct
 from collections.abc import Callable
+from contextlib import suppress
 from fractions import Fraction
 from functools import partial
 from typing import Any
@@ -18,6 +19,7 @@ from iotdb_cluster.errors import MalformedInput, NeedsQuotes, ValueRefused, Wron
 from iotdb_cluster.types.block import Packed
 from iotdb_cluster.types.old_wording import NEEDS_QUOTES
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, WIDTH_BYTES, DataType
+from iotdb_cluster.types.widening import widening_advice, wider_types
 
 Times = NDArray[np.int64]
 Values = NDArray[Any]
@@ -71,7 +73,18 @@ def refused(text: str, data_type: DataType, measurement: str) -> ValueRefused:
     shown = text if len(text) <= _SHOWN_CHARACTERS else text[:_SHOWN_CHARACTERS] + "..."
     if data_type is DataType.TEXT:
         return NeedsQuotes(f"{measurement}: {shown!r} {NEEDS_QUOTES}: put it in quotes, as in 'text'")
-    return ValueRefused(f"{measurement}: {shown!r} is not a valid {data_type.name} value")
+    return ValueRefused(
+        f"{measurement}: {shown!r} is not a valid {data_type.name} value{advice_for_text(text, data_type)}"
+    )
+
+
+def advice_for_text(text: str, data_type: DataType) -> str:
+    """The `widening_advice` for a text that a type does not take."""
+    for wider in wider_types(data_type):
+        with suppress(ValueError):
+            CONVERTERS[wider](text)
+            return widening_advice(data_type, wider)
+    return ""
 
 
 def is_large_integer(text: str) -> bool:

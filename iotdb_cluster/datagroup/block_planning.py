@@ -331,10 +331,15 @@ def _type_shown_by(texts: Texts, row: int) -> DataType:
     return cast(DataType, V2020_WRITES.type_of_new([V2020_WRITES.value_shown_by(texts.at(row), texts.name)]))
 
 
+def is_mistyped(applied: RequestError | None) -> bool:
+    """True if an applied block has `mistyped_rows`."""
+    return isinstance(applied, RowsNotWritten) and any(isinstance(error, WrongType) for error, _ in applied.refusals)
+
+
 def mistyped_rows(prepared: PreparedBlock, applied: RequestError | None) -> list[int]:
     """The rows whose series had another type when the block was applied than when it was prepared.
 
-    This happens when two requests create the same series at once. The rows were not written.
+    This happens when two requests create the same series at once, or when it is widened. The rows were not written.
     """
     if not isinstance(applied, RowsNotWritten):
         return []

@@ -26,6 +26,7 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
     TakeChangesPlan,
+    WidenPlan,
 )
 
 
@@ -60,7 +61,7 @@ def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
             return (plan.database,)
         case DeletePlan() | DeleteTimeseriesPlan():
             return slots.databases_met(plan.path)
-        case CreateTimeseriesPlan() | ChangePropertiesPlan():
+        case CreateTimeseriesPlan() | ChangePropertiesPlan() | WidenPlan():
             return (slots.owner(plan.path) or "",)
         case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan():
             return (plan.path,)

@@ -30,6 +30,7 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     TabletPlan,
     TakeChangesPlan,
+    WidenPlan,
 )
 
 
@@ -95,7 +96,7 @@ class HeldSlots:
                 # They concern all that the group has of a database.
                 self.check_database(plan.path, named)
                 check_served(self.states, None, self.states.held(plan.path))
-            case CreateTimeseriesPlan() | ChangePropertiesPlan():
+            case CreateTimeseriesPlan() | ChangePropertiesPlan() | WidenPlan():
                 self._check_owner(plan.path, named)
             case DeletePlan() | DeleteTimeseriesPlan():
                 matching = self.databases_met(plan.path)

@@ -11,7 +11,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.columns.block_rows import chosen_rows
-from iotdb_cluster.datagroup.block_planning import PreparedBlock, mistyped_rows
+from iotdb_cluster.datagroup.block_planning import PreparedBlock, is_mistyped, mistyped_rows
 from iotdb_cluster.datagroup.entries import Change, apply_change, decode_entry
 from iotdb_cluster.datagroup.flushing import Flusher
 from iotdb_cluster.datagroup.held_slots import HeldSlots, slots_in
@@ -172,7 +172,16 @@ class DataGroupMember(RaftMember):
                 outcomes[position] = await self._retry_mistyped(
                     plans[position], result.prepared, applied[result.position], outcomes[position], deadline
                 )
+            elif isinstance(result, int) and is_mistyped(applied[result]):
+                outcomes[position] = await self._retry_tablet(plans[position], deadline)
         return outcomes
+
+    async def _retry_tablet(self, data: bytes, deadline: Deadline) -> Outcome:
+        """A tablet has no gaps. So if a series was widened while it was on its way, none of its rows was written."""
+        try:
+            return (await self.execute([data], deadline))[0]
+        except RequestError as failure:
+            return failure
 
     async def _retry_mistyped(
         self, data: bytes, prepared: PreparedBlock, applied: Outcome, outcome: Outcome, deadline: Deadline

@@ -52,7 +52,9 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
     TakeChangesPlan,
+    WidenPlan,
 )
+from iotdb_cluster.types.widening import former_types, widening_advice
 
 _Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
 
@@ -69,6 +71,7 @@ _CHECKS: dict[PlanKind, Callable[[str], object]] = {
     PlanKind.CREATE_SERIES: paths.check_database,
     PlanKind.COPY_SERIES: paths.check_database,
     PlanKind.CHANGE_PROPERTIES: paths.check_series,
+    PlanKind.WIDEN: paths.check_series,
     PlanKind.DELETE_TIMESERIES: paths.check_pattern,
     PlanKind.DELETE_STORAGE_GROUP: paths.check_database,
     PlanKind.SET_TTL: paths.check_database,
@@ -145,6 +148,8 @@ class Prepared:
             )
         # A generation proves that the cluster has format 5, even if the meta log lags here.
         kind = max(self.plan_kind, EntryKind.PLAN_5) if self.generations else self.plan_kind
+        if type(plan) is WidenPlan:
+            kind = max(kind, EntryKind.PLAN_7)  # Its sender has seen that format.
         self.payloads.append(Payload(kind, body))
         self.plans.append(routed(self.slots, self.generations, plan))
         return len(self.payloads) - 1
@@ -288,7 +293,9 @@ class Planner:
             return prepared.add(CreateSeriesPlan(database, block.devices, ()))
         plan, data = prepared.in_own_bytes(BlockPlan(database, block))
         if not self.has_series(plan):
-            self._add_missing_series(plan, prepared)
+            checked = self._add_missing_series(plan, prepared)
+            if checked.is_changed and checked.plan is not None:
+                plan, data = prepared.in_own_bytes(checked.plan)
         return prepared.add(plan, data)
 
     def _add_requirements(self, plan: Plan, prepared: Prepared) -> None:
@@ -306,7 +313,7 @@ class Planner:
                 self._open_database(plan.path, prepared)
             case CreateSeriesPlan():
                 self._open_database(plan.database, prepared)
-            case ChangePropertiesPlan():
+            case ChangePropertiesPlan() | WidenPlan():
                 pass  # checked when it is applied, because an entry that changes the series may not be applied yet
             case DeletePlan() | DeleteTimeseriesPlan():
                 paths.check_pattern(plan.path)
@@ -324,22 +331,29 @@ class Planner:
             case SetStorageGroupPlan() | SetTtlPlan():
                 raise Unsupported(f"{type(plan).__name__} goes to the meta group, not to a data group")
 
-    def _add_missing_series(self, plan: BlockPlan, prepared: Prepared) -> None:
-        """Add the entries that create the missing series of a row or tablet, or refuse it as a whole."""
+    def _add_missing_series(self, plan: BlockPlan, prepared: Prepared) -> PreparedBlock:
+        """Add the entries that create the missing series of a row or tablet, or refuse it as a whole.
+
+        As in IoTDB 0.10, a tablet must have the types of its series. Only a widened series also takes its former ones.
+        """
         (device,) = plan.block.devices
         paths.check_device(device)
         known = self.known_series((device,))
         for column in plan.block.columns:
             series, given = known.kinds[0].get(column.name), column.data_type
-            if series is not None and given is not None and given is not series.data_type:
+            if series is None or given is None:
+                continue
+            if given not in (series.data_type, *former_types(series.data_type, series.props)):
                 raise ValueRefused(
                     f"{device}.{column.name} is {series.data_type.name}, the tablet has {given.name} values"
+                    + widening_advice(series.sql_type, given)
                 )
         checked = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
         if checked.refusals:
             raise checked.refusals[0][0]
         for creation in checked.creations:
             prepared.add(creation)
+        return checked
 
     def _open_database(self, path: str, prepared: Prepared) -> str:
         """Return the database of a path. Add its entry if this data group does not hold it yet."""

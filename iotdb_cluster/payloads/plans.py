@@ -28,6 +28,8 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
     TakeChangesPlan,
+    WidenPlan,
+    WidenStep,
 )
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
@@ -62,6 +64,8 @@ def encode_plan(plan: Plan) -> bytes:
             return _kind(PlanKind.CREATE_TIMESERIES) + text(plan.path) + ordinals
         case ChangePropertiesPlan():
             return _kind(PlanKind.CHANGE_PROPERTIES) + text(plan.path) + _props(plan.before) + _props(plan.after)
+        case WidenPlan():
+            return _kind(PlanKind.WIDEN) + text(plan.path) + bytes((plan.data_type, plan.step)) + text(plan.token)
         case DeleteTimeseriesPlan():
             return _kind(PlanKind.DELETE_TIMESERIES) + text(plan.path)
         case DeleteStorageGroupPlan():
@@ -220,6 +224,15 @@ def _read_props(reader: PayloadReader) -> Properties:
     return tuple((reader.text(), reader.text()) for _ in range(reader.count(8)))
 
 
+def _read_widen(reader: PayloadReader) -> WidenPlan:
+    return WidenPlan(
+        path=reader.text(),
+        data_type=reader.ordinal(DataType, reader.u8()),
+        step=reader.ordinal(WidenStep, reader.u8()),
+        token=reader.text(),
+    )
+
+
 def _read_set_ttl(reader: PayloadReader) -> SetTtlPlan:
     path, ttl_ms = reader.text(), reader.i64()
     if ttl_ms < _NO_TTL:
@@ -274,6 +287,7 @@ _READERS: dict[PlanKind, Callable[[PayloadReader], Plan]] = {
     PlanKind.EXPIRE_WITH_EXCEPTIONS: lambda reader: _read_expire(reader, allows_exceptions=True),
     PlanKind.CHECK_REPORTED: lambda reader: CheckReportedPlan(reader.text(), reader.i64()),
     PlanKind.TAKE_CHANGES: lambda reader: TakeChangesPlan(reader.text(), reader.i64()),
+    PlanKind.WIDEN: _read_widen,
     PlanKind.BLOCK: read_block,
     PlanKind.BLOCK_LIST: read_block_list,
     PlanKind.CREATE_SERIES: _read_create_series,

@@ -14,11 +14,13 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.columns.checksums import Hashes, bits_of_values
 from iotdb_cluster.columns.values import TIME, Times
+from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.pipe.pieces import Piece, Selection
 from iotdb_cluster.types.backlog import Span, subtracted
 from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, ExpiredTimes, RangeDigest, Scope, SeriesKey, times_of
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import DataType
 
 READ_MAX_POINTS = 1_000
 """Series that differ are read from the centre once they have at most so many points on both sides together."""
@@ -184,8 +186,9 @@ class Comparison:
         return wanted
 
     def _by_points(self, keys: set[SeriesKey], first: int, last: int) -> list[Difference]:
-        at_centre = _points_of(self._centre, keys, first, last)
-        at_edge = _points_of(self._edge, keys, first, last)
+        types: dict[SeriesKey, DataType] = {}
+        at_centre = _points_of(self._centre, keys, first, last, types)
+        at_edge = _points_of(self._edge, keys, first, last, types)
         self._edge.confirm()
         none = _Points(np.empty(0, TIME), np.empty(0, np.uint64))
         return [run for key in sorted(keys) for run in _runs_of(key, at_edge.get(key, none), at_centre.get(key, none))]
@@ -213,7 +216,10 @@ class _Points(NamedTuple):
     bits: Hashes
 
 
-def _points_of(side: PipeClient, keys: set[SeriesKey], first: int, last: int) -> dict[SeriesKey, _Points]:
+def _points_of(
+    side: PipeClient, keys: set[SeriesKey], first: int, last: int, types: dict[SeriesKey, DataType]
+) -> dict[SeriesKey, _Points]:
+    """Each series must have its type in `types`, or is entered there. Equal values of two types have other bits."""
     parts: dict[SeriesKey, list[_Points]] = {}
     names = sorted({name for _, name in keys})
     for rows in side.rows(sorted({device for device, _ in keys}), first, last, names):
@@ -222,6 +228,8 @@ def _points_of(side: PipeClient, keys: set[SeriesKey], first: int, last: int) ->
             for (name, data_type), column in rows.columns.items():
                 if (device, name) in keys:
                     at = np.arange(low, high) if column.valid is None else low + np.flatnonzero(column.valid[low:high])
+                    if len(at) and types.setdefault((device, name), data_type) is not data_type:
+                        raise TypeChanged(f"a series {name} has got another type while it was compared: try again")
                     points = _Points(rows.times[at], bits_of_values(column.values[at], data_type))
                     parts.setdefault((device, name), []).append(points)
     return {key: _Points(*map(np.concatenate, zip(*chunks, strict=True))) for key, chunks in parts.items()}

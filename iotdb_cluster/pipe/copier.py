@@ -6,11 +6,13 @@ Each method takes spans in the order of their urgency, and handles as many of th
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import chain
 
 import numpy as np
 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.metagroup.losses import Loss, LossCause, joined_losses
 from iotdb_cluster.metagroup.pipe import Link
 from iotdb_cluster.pipe.agenda import Outcome
@@ -28,6 +30,7 @@ from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Removal, Scope, SeriesKey
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.series_ranges import SeriesRanges
+from iotdb_cluster.types.widening import NARROWER
 
 _GROWTH_OF_EQUAL_PIECES = 8
 """A piece that is equal costs nearly nothing on the link. So the one after it is so many times as large."""
@@ -270,12 +273,15 @@ class Copier:
     def _wanted_cells(self, rows: DeviceRows, batch: Sequence[Difference]) -> dict[ColumnKey, Mask]:
         """For each column, the rows that a batch names, of the series that are carried.
 
-        A series that is too new for the schema is not lost: its changes are still waiting.
+        A series that is too new for the schema is not lost: its changes are still waiting. That is not true of one that
+        was widened during the round, so this raises `TypeChanged`.
         """
         numbers: dict[frozenset[ColumnKey], int] = {}
         carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
         kind_of = np.array([numbers.setdefault(keys, len(numbers)) for keys in carried]).repeat(rows.counts)
         cells = {key: np.array([key in kind for kind in numbers])[kind_of] for key in rows.columns}
+        for key in sorted(_narrower_keys(rows).intersection(chain.from_iterable(numbers))):
+            check_no_wider(rows.columns, key, np.array([key in kind for kind in numbers])[kind_of])
         if batch[0].name == WHOLE_DEVICE:
             return cells
         places = {device: place for place, device in enumerate(rows.devices)}
@@ -286,6 +292,10 @@ class Copier:
                 times = rows.times[low:high]
                 named[diff.name][low:high] |= (diff.first <= times) & (times <= diff.last)
         return {key: mask & named[key[0]] for key, mask in cells.items()}
+
+
+def _narrower_keys(rows: DeviceRows) -> set[ColumnKey]:
+    return {(name, narrower) for name, data_type in rows.columns for narrower in NARROWER.get(data_type, ())}
 
 
 def _with_cells(rows: DeviceRows, cells: dict[ColumnKey, Mask]) -> DeviceRows:

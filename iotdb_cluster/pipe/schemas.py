@@ -12,11 +12,15 @@ from iotdb_cluster.pipe.gaps import Gaps
 from iotdb_cluster.pipe.schema_differences import Measurements, device_differences, left_out_series
 from iotdb_cluster.types.pipes import PipeSchema
 from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.widening import former_types, widened_to
 
 LOOK_S = 60.0
 """No version tells of changed tags, attributes and aliases. So the whole schema is compared this often."""
 _LOOK_SHARE = 0.02
 """With very many series, it is compared so seldom that this takes at most such a share of the time."""
+
+ASK_AGAIN_S = 600.0
+"""A centre that could not widen a series may be able to later: after an upgrade, or when a point is gone."""
 
 _DEVICES_OF_CALL = 2_000
 _MEASUREMENTS_OF_CALL = 4_000
@@ -44,7 +48,8 @@ class SchemaCopy:
     _version: int | None = None
     _look_at_s: float = 0.0
     _declined: set[tuple[str, Measurement]] = field(default_factory=set)
-    """What the centre has not done when it was asked. It is asked again once somebody has changed its schema."""
+    """What the centre has not done when it was asked. It is asked again after a change of its schema, or later."""
+    _ask_again_at_s: float = 0.0
 
     def is_carried(self, device: str, name: str) -> bool:
         return any((name, data_type) in self.carried.get(device, ()) for data_type in DataType)
@@ -73,8 +78,10 @@ class SchemaCopy:
     def _update_centre(self, fencing_token: bytes, *, is_first: bool) -> None:
         expected = self._at_centre or self._at_edge
         centre = self._centre.schema(expected)
-        if centre is not expected:
+        now_s = self._edge.pace.timer.now_s()
+        if centre is not expected or now_s >= self._ask_again_at_s:
             self._declined.clear()
+            self._ask_again_at_s = now_s + ASK_AGAIN_S
         wanted = self._wanted(centre)
         for _ in range(_PASSES):
             if not (wanted.devices or wanted.tag_keys):
@@ -113,6 +120,9 @@ class SchemaCopy:
         devices: dict[str, Measurements] = {}
         for device, difference in device_differences(self._at_edge, centre).items():
             measurements = difference.missing
+            for mine, theirs in difference.unfit:
+                if theirs.sql_type in former_types(mine.data_type, mine.props):
+                    measurements += (widened_to(theirs, mine.data_type),)
             for mine, theirs in difference.other_labels:
                 if (relabelled := self._conflicts.relabelled(device, mine, theirs)) != theirs:
                     measurements += (relabelled,)

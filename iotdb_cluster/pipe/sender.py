@@ -13,7 +13,7 @@ import structlog
 
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.statuses import is_transient
-from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed
+from iotdb_cluster.errors import ChangeRunning, RequestError, TlsFailed, TypeChanged
 from iotdb_cluster.metagroup.losses import Loss
 from iotdb_cluster.metagroup.pipe import IncomingPipe, Pipe, PipeOptions, PipeView
 from iotdb_cluster.metagroup.pipe_loss_texts import loss_text
@@ -121,6 +121,8 @@ class PipeSender:
                 while self._round():
                     pause_s = FIRST_PAUSE_S
                 return
+            except TypeChanged as change:
+                log.info("pipe_begins_again", name=self._options.name, reason=change.message)
             except RequestError as error:
                 is_lasting = isinstance(error, TlsFailed) or not is_transient(error)
                 if isinstance(error, PipeRefused) or (self.once and is_lasting):

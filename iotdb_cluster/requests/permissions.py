@@ -148,7 +148,7 @@ class Permissions:
                     self.require(WRITE_SCHEMA if self._has_current_names else SET_STORAGE_GROUP, [path])
             case sql.DropDatabases(databases):
                 self.require(SET_STORAGE_GROUP, databases)
-            case sql.AlterTimeseries(path):
+            case sql.AlterTimeseries(path) | sql.SetDataType(path):
                 self.require(CREATE_TIMESERIES, [path])
             case sql.CreateTimeseries(schema):
                 self.require(CREATE_TIMESERIES, [schema.path])

@@ -84,6 +84,8 @@ class Writes:
             await self.databases.drop([path], deadline)
         elif kind in _PATTERN_KINDS:
             await self._delete([cast(_Delete, decode_plan(plan))], deadline)
+        elif kind == PlanKind.WIDEN:
+            raise Unsupported("a plan WIDEN skips the check of the stored points: use ALTER TIMESERIES")
         elif kind in _SERIES_KINDS:
             may_create = kind == PlanKind.CREATE_TIMESERIES and self._context.settings.enable_auto_create_schema
             await self._router.to_device(paths.split_series(path)[0], plan, deadline, may_create=may_create)

@@ -143,6 +143,14 @@ class AlterTimeseries(Statement):
     labels: tuple[tuple[str, str], ...]
 
 
+@dataclass(frozen=True, slots=True)
+class SetDataType(Statement):
+    """ALTER TIMESERIES ... SET DATA TYPE. `data_type` is the name of a `DataType` or `LogicalType`."""
+
+    pattern: str
+    data_type: str
+
+
 # ---- SHOW and COUNT
 
 

@@ -10,6 +10,7 @@ import numpy as np
 
 from iotdb_cluster.columns.blocks import KEY_OF_HEAD, DeviceRows, joined, rows_of
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
+from iotdb_cluster.columns.widening import NONE_WIDENED
 from iotdb_cluster.errors import (
     MetadataRefused,
     OutOfTtl,
@@ -31,12 +32,13 @@ from iotdb_cluster.timeseries.memory.deletions import (
     concerns,
     without_deleted,
 )
-from iotdb_cluster.timeseries.memory.memtable import RowShape
+from iotdb_cluster.timeseries.memory.memtable import RowShape, arrays_of_rows
 from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.timeseries.read.database import Database, DatabaseView, Indexed, SeriesView
 from iotdb_cluster.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.timeseries.schema.shapes import Refusal, first_refused, row_shape, rows_without_series
 from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series
+from iotdb_cluster.timeseries.schema.widening import after_step, broken_watches
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
@@ -60,9 +62,11 @@ from iotdb_cluster.types.plans import (
     SetTtlPlan,
     TabletPlan,
     TakeChangesPlan,
+    WidenPlan,
 )
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.widening import former_types, with_watch
 
 
 class StoreState:
@@ -143,6 +147,9 @@ class StoreState:
                 with self.lock:
                     self.schema.change_properties(plan.path, plan.after)
                     self.journal.properties_changed(plan.path, plan.after)
+            case WidenPlan():
+                device, name = split_series(plan.path)
+                self._replace_series(device, after_step(self.schema.measurement(device, name), plan))
             case DeleteTimeseriesPlan():
                 self.delete_series(plan.path, buckets)
             case DeleteStorageGroupPlan():
@@ -218,8 +225,9 @@ class StoreState:
             deletions = self.deletions.for_series(path) if len(self.deletions) else ()
             series = device.series(measurement)
             data_type = series.schema.data_type
+            former = former_types(data_type, series.schema.props)
             memory = tuple(
-                table.view(device_path, measurement, data_type, deletions)
+                table.view(device_path, measurement, data_type, former, deletions)
                 for table in (database.frozen, database.active)
                 if table
             )
@@ -255,7 +263,8 @@ class StoreState:
                 database = self.databases[path]
                 memory = (*database.frozen.open_parts(), *database.active.open_parts())
                 concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
-                views.append(DatabaseView(path, tuple(members), database.files, memory, concerned))
+                widened = self.schema.widened if self.schema.widened.concerns(members) else NONE_WIDENED
+                views.append(DatabaseView(path, tuple(members), database.files, memory, concerned, widened))
                 self.pins.update(views[-1].pinned)
         return views
 
@@ -360,6 +369,8 @@ class StoreState:
         if database.changes.is_recording:
             database.changes = database.changes.after_row(plan.time)
         self.applied_points += len(row)
+        if device.path in self.schema.watched:
+            self._check_watches(arrays_of_rows([(device.path, plan.time, shape, row)]))
         with self.lock:
             self.active_bytes += database.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
 
@@ -413,6 +424,8 @@ class StoreState:
 
     def _add_rows(self, database: Database, rows: DeviceRows) -> None:
         self.applied_points += rows.points
+        if self.schema.watched:
+            self._check_watches(rows)
         if database.changes.is_recording:
             database.changes = database.changes.after_rows(rows.times)
         with self.lock:
@@ -510,6 +523,18 @@ class StoreState:
             for device, new in missing.items():
                 if new:
                     self._add_series(plan.database, device, new)
+
+    def _replace_series(self, device: str, series: Measurement) -> None:
+        if series != self.schema.measurement(device, series.name):
+            with self.lock:
+                self.schema.replace_series(device, series)
+                self.journal.series_replaced(device, series)
+
+    def _check_watches(self, rows: DeviceRows) -> None:
+        """The write wins: an integer that DOUBLE would round is stored, and the widening of its series will fail."""
+        for device, name in broken_watches(self.schema.watched, rows):
+            series = self.schema.devices[device].template.measurements[name]
+            self._replace_series(device, with_watch(series, None))
 
     def _add_database(self, database: Database) -> None:
         self.schema.add_database(database.path)

@@ -8,6 +8,7 @@ from math import inf
 
 import pyarrow as pa
 
+from iotdb_cluster.columns.widening import NONE_WIDENED
 from iotdb_cluster.errors import Busy, Corruption, FileDamaged, StorageGroupUnknown
 from iotdb_cluster.timeseries.jobs.check import current_manifest, verify_manifest
 from iotdb_cluster.timeseries.jobs.choice import Choice, Chooser, next_split, undamaged
@@ -79,6 +80,8 @@ class GroupStore(StoreReads):
         self._manifest = manifest
         self._indexed: dict[str, Indexed] = {}
         """The files of the manifest by their paths in the directory."""
+        self._widened = NONE_WIDENED
+        """The widened series according to the manifest."""
         self._applied = manifest.covered
         self._job: Job | None = None
         self._is_flush_requested = False
@@ -328,6 +331,7 @@ class GroupStore(StoreReads):
             schema_changes=schema_changes,
             repaired=repaired,
             version=base.next_version,
+            widened=state.schema.widened,
         )
         job = FlushJob(self._place, task, lambda: self._finish_flush(task, owners), self._end_job)
         self._job = job
@@ -343,6 +347,7 @@ class GroupStore(StoreReads):
             state.frozen_bytes = 0
             self._keep_needed_deletions(task.manifest)
         self._adopt(task.manifest, {entry[0].directory_path: entry for files in task.files.values() for entry in files})
+        self._widened = task.widened
         self.catalog.note_rewritten(task.repaired)
         self._submit(task.forget_memory)
 
@@ -414,7 +419,7 @@ class GroupStore(StoreReads):
     def _begin_chosen(self, choice: Choice, should_stop: Callable[[], bool]) -> CompactionJob:
         state = self._state
         owner = state.databases[choice.database]
-        task = CompactionTask(self._manifest, choice)
+        task = CompactionTask(self._manifest, choice, self._widened)
         before = owner.files
         stop_at_memory_bytes = (4 if choice.is_split else 2) * self.memtable_limit_bytes
         job = CompactionJob(
@@ -554,6 +559,7 @@ class GroupStore(StoreReads):
         assert task.manifest is not None and task.indexed is not None and task.schema is not None
         self._state.restore(task.manifest, task.schema, task.indexed)
         self._applied = task.manifest.covered
+        self._widened = task.schema.widened
         self._adopt(task.manifest, task.indexed)
         # The next flush counts deleted rows, and removes the files of a move that ended during the install.
         self._is_flush_requested = bool(self._moves.ended or task.manifest.deletions)
@@ -642,5 +648,6 @@ class GroupStore(StoreReads):
             indexed[file.directory_path] = (file, load_index(disk, directory, file))
         self._state.restore(manifest, load_schema(disk, directory, manifest.schema), indexed)
         self._indexed = indexed
+        self._widened = self._state.schema.widened
         # Only a flush counts deleted rows, which decides what is compacted.
         self._is_flush_requested = bool(manifest.deletions)

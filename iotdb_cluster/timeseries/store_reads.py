@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from iotdb_cluster.columns.filters import check_filter
 from iotdb_cluster.columns.values import Value
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED
@@ -29,6 +30,7 @@ from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.widening import check_not_widened
 
 _MATCHED_MAX = 64
 _MATCHED_SERIES_MAX = 10_000
@@ -119,7 +121,10 @@ class StoreReads:
 
     @property
     def schema_version(self) -> int:
-        """A number that changes when a series is created or deleted. Replicas with the same series have the same."""
+        """A number that changes when a series is created, widened or deleted.
+
+        Replicas with the same series have the same.
+        """
         with self._state.lock:
             return self._state.schema.change_count
 
@@ -127,6 +132,12 @@ class StoreReads:
     def schema_identity(self) -> object:
         """Another object after each change of a series, also of its properties."""
         return self._state.schema.version
+
+    @property
+    def widened(self) -> WidenedSeries:
+        """Another object after each widening."""
+        with self._state.lock:
+            return self._state.schema.widened
 
     def find(self, path: str) -> TimeseriesSchema | None:
         with self._state.lock:
@@ -215,9 +226,14 @@ class StoreReads:
 
     def last_point(self, path: str, data_type: DataType, first: int, last: int) -> tuple[int, Value] | None:
         """The last point of a series between two times, both included. None if there is none of this type."""
-        return self._look(
-            path, lambda view: last_in(view, self._access, first, last) if view.data_type is data_type else None
-        )
+
+        def find(view: SeriesView) -> tuple[int, Value] | None:
+            if view.data_type is data_type:
+                return last_in(view, self._access, first, last)
+            check_not_widened(path, data_type, view.data_type)
+            return None
+
+        return self._look(path, find)
 
     def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
         """Find something in the current state of a series. None if the series does not exist."""

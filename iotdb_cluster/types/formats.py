@@ -106,6 +106,8 @@ class Feature(Enum):
 
     QUERY_OWNERS = FORMAT_7, "lists of running queries with their users and addresses"
 
+    WIDENED_SERIES = FORMAT_7, "changes of the type of a series"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -63,6 +63,8 @@ class PlanKind(IntEnum):
     """Data group, format 5. `str path | i64 time`: fails if changes up to this time are not reported yet."""
     EXPIRE_WITH_EXCEPTIONS = 92
     """Data group, format 7. Like EXPIRE_IN_PART, but the number may be 0, and its deletions may have exceptions."""
+    WIDEN = 93
+    """Data group, format 7. `str path | u8 type | u8 step | str token`: a step in widening the type of a series."""
 
 
 @value
@@ -173,6 +175,26 @@ class ChangePropertiesPlan:
     after: Properties
 
 
+class WidenStep(IntEnum):
+    """The numbers are in the log."""
+
+    WATCH = 0
+    """From now on, notice the integers that the new type would round."""
+    FINISH = 1
+    """Change the type. If that may round, the watch with the same token must not have noticed such an integer."""
+    CANCEL = 2
+
+
+@value
+class WidenPlan:
+    """A step in giving a series a wider type. `token` differs for each attempt."""
+
+    path: str
+    data_type: DataType
+    step: WidenStep
+    token: str
+
+
 @value
 class DeleteTimeseriesPlan:
     """Delete all series that match `path`, and their data."""
@@ -251,6 +273,7 @@ Plan = (
     | SetStorageGroupPlan
     | CreateTimeseriesPlan
     | ChangePropertiesPlan
+    | WidenPlan
     | DeleteTimeseriesPlan
     | DeleteStorageGroupPlan
     | SetTtlPlan

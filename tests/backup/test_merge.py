@@ -153,7 +153,10 @@ def test_a_changed_type_takes_exact_values_and_the_others_are_named(server, dest
         "root.a: 4 points written",
         "1 series created",
         "1 point skipped: root.a.d.wider was INT64, and is DOUBLE now",
-        "1 point skipped: root.a.d.whole was DOUBLE, and is INT32 now",
+        (
+            "1 point skipped: root.a.d.whole was DOUBLE, and is INT32 now; "
+            "ALTER TIMESERIES ... SET DATA TYPE DOUBLE widens the series"
+        ),
         "2 points skipped: root.a.d.word was DOUBLE, and is TEXT now",
         "1 point skipped: root.a.d.day was DATE, and is INT32 now",
         "1 point skipped: root.a.d.below cannot be created, because other series lie above or below it now",

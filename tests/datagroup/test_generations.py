@@ -24,6 +24,8 @@ from iotdb_cluster.types.plans import (
     InsertPlan,
     SetStorageGroupPlan,
     TakeChangesPlan,
+    WidenPlan,
+    WidenStep,
 )
 from iotdb_cluster.types.schema import DataType, Measurement
 from tests.timeseries.content_hash import content_hash
@@ -67,6 +69,7 @@ CHANGES = [
     create("root.a.d.t", DataType.INT64),
     CreateSeriesPlan("root.a", ("root.a.e",), (Measurement(*S),)),
     ChangePropertiesPlan("root.a.d.s", (), (("key", "value"),)),
+    WidenPlan("root.a.d.s", DataType.DOUBLE, WidenStep.WATCH, "token"),
     DeletePlan(99, "root.a.d.s"),
     DeleteTimeseriesPlan("root.a"),
     ExpirePlan("root.a", 99),

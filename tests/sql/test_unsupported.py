@@ -71,7 +71,6 @@ BY_REMEDY = {
     "starts": ["SET CONFIGURATION 'a'='b'", "SHOW ALL CONFIGURATION", "LOAD CONFIGURATION ON CLUSTER"],
     "REVOKE WRITE_DATA": ["SET SYSTEM TO READONLY ON LOCAL"],
     "iotdb-cluster check": ["START REPAIR DATA ON CLUSTER", "SETTLE root.a"],
-    "DELETE TIMESERIES": ["ALTER TIMESERIES root.a.b.s SET DATA TYPE DOUBLE"],
     "create a new user": ["ALTER USER anna RENAME TO bert"],
     "sort the rows in the client": ["SHOW TIMESERIES root.a.** ORDER BY TIMESERIES DESC"],
     "iotdb-cluster backup": ["CREATE SNAPSHOT FOR SCHEMA"],

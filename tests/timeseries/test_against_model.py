@@ -21,8 +21,8 @@ def test_a_store_holds_what_the_model_holds(seed: int) -> None:
 
 def test_the_random_logs_reach_every_corner() -> None:
     happened: Counter[str] = Counter()
-    for seed in range(5):
+    for seed in range(8):
         world = World(Random(seed))
         world.run(steps=80)
         happened += world.happened
-    assert {"FlushJob", "CompactionJob", "crash", "install"} <= set(happened), happened
+    assert {"FlushJob", "CompactionJob", "crash", "install", "widening"} <= set(happened), happened

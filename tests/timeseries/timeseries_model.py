@@ -26,6 +26,8 @@ from iotdb_cluster.types.plans import (
     InsertPlan,
     SetStorageGroupPlan,
     TabletPlan,
+    WidenPlan,
+    WidenStep,
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Properties
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -137,6 +139,9 @@ class Model:
     expired_by_rule: dict[str, dict[str, int]] = field(default_factory=dict)
     """For each database, the times of its devices and patterns, if they differ."""
 
+    watches: dict[str, str] = field(default_factory=dict)
+    """The token of each series that has got no integer that DOUBLE would round since its watch began."""
+
     def apply(self, plan: Any) -> bool:
         """Apply a plan; False when it has to be refused."""
         match plan:
@@ -148,6 +153,8 @@ class Model:
                 if self.props.get(path) not in (before, after):
                     return False
                 self.props[path] = after
+            case WidenPlan():
+                return self._widen(plan)
             case InsertPlan():
                 return self._insert(plan)
             case TabletPlan():
@@ -195,7 +202,34 @@ class Model:
         if any(a == b or b.startswith(a + ".") or a.startswith(b + ".") for a, b in [(path, s) for s in self.types]):
             return False
         self.types[path], self.props[path], self.points[path] = data_type, (), {}
+        self.watches.pop(path, None)
         return True
+
+    def _widen(self, plan: WidenPlan) -> bool:
+        path = plan.path
+        if self.types.get(path) is plan.data_type:
+            return True
+        change = self.types[path].name if path in self.types else None, plan.data_type.name
+        if change not in (("INT32", "INT64"), ("INT32", "DOUBLE"), ("INT64", "DOUBLE"), ("FLOAT", "DOUBLE")):
+            return False
+        is_watched = self.watches.get(path) == plan.token
+        if plan.step is WidenStep.WATCH:
+            self.watches[path] = plan.token
+        elif plan.step is WidenStep.FINISH:
+            if change == ("INT64", "DOUBLE") and not is_watched:
+                return False
+            convert = float if plan.data_type is DataType.DOUBLE else int
+            self.points[path] = {time: convert(value) for time, value in self.points[path].items()}
+            self.types[path] = plan.data_type
+            self.watches.pop(path, None)
+        elif is_watched:
+            del self.watches[path]
+        return True
+
+    def _put(self, path: str, time: int, value: Any) -> None:
+        self.points[path][time] = value
+        if self.types[path] is DataType.INT64 and float(value) != value:
+            self.watches.pop(path, None)
 
     def _insert(self, plan: InsertPlan) -> bool:
         paths = [f"{plan.device}.{name}" for name in plan.measurements]
@@ -207,8 +241,8 @@ class Model:
             return False
         if self._is_expired(plan.device, plan.time):
             return False
-        for path, value in zip(paths, values, strict=True):
-            self.points[path][plan.time] = value
+        for path, value in dict(zip(paths, values, strict=True)).items():
+            self._put(path, plan.time, value)
         return True
 
     def tablet(self, plan: TabletPlan) -> set[int]:
@@ -220,7 +254,7 @@ class Model:
         for path, data_type, column in zip(paths, plan.data_types, plan.columns, strict=True):
             for time, value in zip(times, unpacked(column, data_type), strict=True):
                 if not self._is_expired(plan.device, time):
-                    self.points[path][time] = value
+                    self._put(path, time, value)
         return {at for at, time in enumerate(times) if self._is_expired(plan.device, time)}
 
     def block(self, plan: BlockPlan) -> set[int]:
@@ -234,7 +268,7 @@ class Model:
                 refused.add(at)
                 continue
             for (name, _), value in cells.items():
-                self.points[f"{device}.{name}"][time] = value
+                self._put(f"{device}.{name}", time, value)
         return refused
 
     def _is_expired(self, device: Any, time: int) -> bool:

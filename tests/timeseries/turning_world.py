@@ -81,7 +81,7 @@ class TurningWorld(World):
         manifest = self.store.snapshot().manifest
         found: dict[str, list[tuple[int, Any]]] = {path: [] for path in self.model.points}
         for database in manifest.databases:
-            for rows in final_rows(self.disk, DIRECTORY, database.files, manifest.deletions):
+            for rows in final_rows(self.disk, DIRECTORY, database.files, manifest.deletions, database.widened):
                 for device, time, cells in rows_in(BlockPlan(database.path, block_of(rows))):
                     for (name, _), value in cells.items():
                         found[f"{device}.{name}"].append((time, value))

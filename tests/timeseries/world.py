@@ -21,9 +21,12 @@ from iotdb_cluster.types.plans import (
     ExpirePlan,
     InsertPlan,
     SetStorageGroupPlan,
+    WidenPlan,
+    WidenStep,
 )
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.widening import keeping_widening
 from tests.timeseries.content_hash import content_hash
 from tests.timeseries.timeseries_disk import Crash, MemoryDisk
 from tests.timeseries.timeseries_model import (
@@ -77,6 +80,7 @@ WEIGHTS = {
     "filtered": 4,
     "create": 3,
     "change_properties": 2,
+    "widen": 4,
     "delete_series": 1,
     "expire": 1,
     "expire_by_rules": 2,
@@ -202,6 +206,20 @@ class World:
         after = (("alias", self.random.choice(NAMES)), ("tag:x", str(len(self.log))))
         self.write(ChangePropertiesPlan(path, before, after))
 
+    def widen(self) -> None:
+        """Often of a series that can be widened. A store leaves the check of its older integers to the sender."""
+        types = self.model.types
+        narrow = [path for path in sorted(types) if types[path] in (DataType.INT32, DataType.INT64, DataType.FLOAT)]
+        path = self.random.choice([*narrow * 5, *sorted(types), "root.a.d.none"])
+        before = types.get(path)
+        data_type = self.random.choice((DataType.INT64, DataType.DOUBLE, DataType.DOUBLE))
+        for step, share in ((WidenStep.WATCH, 0.7), (WidenStep.CANCEL, 0.1), (WidenStep.FINISH, 0.9)):
+            if self.random.random() < share:
+                self.write(WidenPlan(path, data_type, step, self.random.choice("aaaaab")))
+                self.random.choice((self.row, self.block))()
+        if types.get(path) is not before:
+            self.happened["widening"] += 1
+
     def delete_series(self) -> None:
         self.write(DeleteTimeseriesPlan(self.pattern()))
 
@@ -286,7 +304,9 @@ class World:
     def check(self) -> None:
         assert sorted(self.model.databases) == self.store.databases()
         assert self.model.types == {schema.path: schema.data_type for schema in self.store.series("root")}
-        assert self.model.props == {schema.path: schema.props for schema in self.store.series("root")}
+        assert self.model.props == {
+            schema.path: keeping_widening(schema.props, ()) for schema in self.store.series("root")
+        }
         for path, points in self.model.points.items():
             assert comparable(sorted(points.items())) == comparable(read_all(self.store, path)), path
             for time in [*list(points)[:2], 5]:

@@ -24,6 +24,8 @@ from iotdb_cluster.types.plans import (
     SetStorageGroupPlan,
     SetTtlPlan,
     TabletPlan,
+    WidenPlan,
+    WidenStep,
 )
 from iotdb_cluster.types.schema import WIDTH_BYTES, Compression, DataType, Encoding, Measurement, TimeseriesSchema
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, MetaSnapshot, RemoteFile
@@ -130,6 +132,7 @@ plans = st.one_of(
         st.lists(measurements, max_size=3).map(tuple),
     ),
     st.builds(ChangePropertiesPlan, texts, properties, properties),
+    st.builds(WidenPlan, texts, st.sampled_from(DataType), st.sampled_from(WidenStep), texts),
     st.builds(DeleteTimeseriesPlan, texts),
     st.builds(DeleteStorageGroupPlan, texts),
     st.builds(SetTtlPlan, texts, st.one_of(st.none(), st.integers(0, 2**63 - 1))),

@@ -11,6 +11,7 @@ from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
 from iotdb_cluster.query.functions.windows import Grid
@@ -30,6 +31,7 @@ from iotdb_cluster.types.devices import (
 )
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.widening import wider_types
 
 _MOST_TERMS = 16
 """An OR of ANDs is multiplied out, as long as that gives no more terms than this."""
@@ -147,7 +149,9 @@ class ClassAggregator:
         """A scan keeps nothing open."""
 
     def _scan(self, grid: Grid) -> DeviceScan:
-        partials = tuple(dict.fromkeys(partial for each in self._series.values() for partial in each.partials))
+        partials = tuple(
+            dict.fromkeys(partial for each in self._series.values() for partial in each.partials + each.probes)
+        )
         width = 0 if grid.windows is None or grid.count == 1 else grid.windows.step
         return DeviceScan(
             devices=self._devices,
@@ -168,14 +172,18 @@ class _ClassSeries:
         self.functions = functions
         self.groups = groups
         self.partials = [Partial(each, key) for each in sorted({each for own in functions for each in _NEEDED[own]})]
+        self.probes = [Partial(self.partials[0].function, (key[0], wider)) for wider in wider_types(key[1])]
+        """These groups have a result for one of them only if a series was widened after the query had found it."""
 
     def add(self, table: PartialAggregates, page: DevicePage, bins: Positions, window_count: int) -> None:
         """Add the rows of these groups to a table. `bins` ascend, and number the group and window of each row."""
+        first_bin = self.groups.start * window_count
+        rows = np.arange(*bins.searchsorted((first_bin, self.groups.stop * window_count)))
+        probed = [probe for probe in self.probes if probe.column in page.columns]
+        check_no_wider({each.series: page.columns[each.column].where(rows) for each in probed if each.series}, self.key)
         some_column = page.columns.get(self.partials[0].column)
         if some_column is None:
             return
-        first_bin = self.groups.start * window_count
-        rows = np.arange(*bins.searchsorted((first_bin, self.groups.stop * window_count)))
         if some_column.valid is not None:
             rows = rows[some_column.valid[rows]]
         found = {each.function: page.columns[each.column].values[rows] for each in self.partials}

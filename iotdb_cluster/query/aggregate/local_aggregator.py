@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import chain, count, repeat
+from itertools import chain, compress, count, repeat
 
 import numpy as np
 
@@ -82,6 +82,8 @@ class LocalAggregator:
         self._databases = [
             _Database(each, self._series, self._bounds, self._guard, only_last=self.only_last) for each in self._begin()
         ]
+        for database in self._databases:
+            database.check_types()
         self._is_open = True
         others = self._series.positions_except(
             [*chain.from_iterable(database.reader.devices for database in self._databases)]
@@ -102,6 +104,10 @@ class _Database:
         self._columns = series.columns_of(reader.devices)
         parts = reader.last_parts(*bounds) if only_last else reader.parts(*bounds)
         self._aggregator = PartAggregator(reader, parts, len(self._columns), guard.check)
+
+    def check_types(self) -> None:
+        for column in self._columns if self.reader.widened else ():
+            self.reader.widened.check_current(column.key, compress(self.reader.devices, column.place_of >= 0))
 
     def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
         """The partial aggregates of all series."""

@@ -16,6 +16,7 @@ from iotdb_cluster.columns.blocks import ColumnKey
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.runs import Positions
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.pending import gather
 from iotdb_cluster.query.aggregate.aggregate_plan import AggregatePlan
 from iotdb_cluster.query.aggregate.aggregate_scan import aggregate_once
@@ -201,6 +202,8 @@ class _Batch:
         with ExitStack() as stack:
             for reader in [stack.enter_context(closing(each)) for each in self._sources.open_devices(local, rows.size)]:
                 own = np.array([positions[device] for device in reader.devices])
+                for key, _ in feeds:
+                    reader.widened.check_current(key, reader.devices)
                 chunks = OrderedChunks(reader, self._first, self._last)
                 for places, page in chunks.pages(list(dict.fromkeys(key for key, _ in feeds))):
                     self._add(page, feeds, rows[own[places]])
@@ -220,6 +223,7 @@ class _Batch:
         ends, of_all_rows = page.counts.cumsum(dtype=np.int64), None
         for place, (key, number) in enumerate(feeds):
             self._sources.context.check()
+            check_no_wider(page.columns, key)
             column = page.columns.get(key)
             if column is None or not len(page.times):
                 continue

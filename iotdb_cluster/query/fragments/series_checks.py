@@ -8,6 +8,7 @@ from iotdb_cluster.query.scan.slot_checks import check_held, check_readable, slo
 from iotdb_cluster.types.old_wording import NOT_HELD
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.widening import check_not_widened, former_types
 
 
 async def check_series(
@@ -32,4 +33,6 @@ async def check_series(
 
 def check_type(schema: TimeseriesSchema | None, data_type: DataType) -> None:
     if schema is not None and schema.data_type != data_type:
+        if data_type in former_types(schema.data_type, schema.props):
+            check_not_widened(schema.path, data_type, schema.data_type)
         raise RequestError(f"{schema.path} is {schema.data_type.name}, dataTypeOrdinal says {data_type.name}")

@@ -46,6 +46,7 @@ from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import check_not_widened
 
 MAX_SERIES = 100_000
 """The most series in one call."""
@@ -266,5 +267,6 @@ def _open_series(store: GroupStore, path: str, data_type: DataType, condition: F
     reader = store.open_series(path, condition)
     if reader.data_type not in (None, data_type):
         reader.close()
+        check_not_widened(path, data_type, reader.data_type)
         raise RequestError(f"{path} was created again with another type than {data_type.name}: repeat the query")
     return reader

@@ -12,6 +12,7 @@ from iotdb_cluster.columns.filters import is_time_range, time_bounds
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import object_array
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.query.operators.streams import Computed, RowStream
 from iotdb_cluster.query.plan.scopes import Scope
 from iotdb_cluster.query.predicates import PointFilters, Predicate
@@ -144,6 +145,8 @@ class DeviceBatches:
         is_selected: Mask = np.array([[output is not None for output in scope.outputs] for scope in scopes])
         columns = [Column(labels.repeat(page.counts))]
         for place, key in enumerate(self._plain.keys):
+            if key is not None:
+                check_no_wider(page.columns, key, is_selected[:, place].repeat(page.counts))
             column = None if key is None else page.columns.get(key)
             if column is None:
                 column = empty_column(count, self._types[1 + place])

@@ -25,6 +25,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.paths import WILDCARD, series_path
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import check_not_widened
 
 BATCH_ROWS = 65_536
 """Rows in one read from a source. A row group of a data file has as many."""
@@ -148,8 +149,9 @@ class Sources:
             raise
         if reader.data_type is series.data_type:
             return reader
-        # The series was deleted after it was found. One of another type is a new series with the same name.
         reader.close()
+        check_not_widened(series.path, series.data_type, reader.data_type)
+        # The series was deleted after it was found. One of another type is a new series with the same name.
         return SeriesReader(None, [], None)
 
     def open_devices(self, by_group: Mapping[GroupId, Collection[str]], count: int) -> list[DatabaseReader]:

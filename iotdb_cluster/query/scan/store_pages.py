@@ -1,13 +1,16 @@
 """Reads one page of a scan from a store, and spends next to nothing on the devices that have no rows in its times."""
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import compress, count
 
 import numpy as np
 
 from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.columns.device_pages import DevicePage
+from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
 from iotdb_cluster.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.timeseries.store_reads import StoreReads
@@ -24,7 +27,15 @@ def page_of_store(
 
     def page_of(own: DeviceScan) -> DevicePage:
         scanner = store.scanner(own, check)
-        return scanner.page(limits) if own.aggregation is None else aggregate_page(scanner, own.aggregation, limits)
+        read = scanner.page if own.aggregation is None else partial(aggregate_page, scanner, own.aggregation)
+        # A scanner looks at the schema and at the points at two moments. A widening between them would hide points.
+        while True:
+            widened = store.widened
+            with suppress(TypeChanged):
+                page = read(limits)
+                if store.widened is widened:
+                    return page
+            check()
 
     device_count = len(scan.devices)
     stored = (

@@ -3,8 +3,11 @@
 from collections.abc import Mapping, Sequence
 from functools import partial
 
+import structlog
+
 from iotdb_cluster.controllers.retention.continuous_queries import RunResult
 from iotdb_cluster.controllers.retention.pending_windows import statement_of
+from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.query.context import CONSISTENCY_STRONG, QueryContext
@@ -14,12 +17,13 @@ from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.requests.continuous.parts import patterns_of
 from iotdb_cluster.requests.continuous.reach import Neighbours
 from iotdb_cluster.requests.continuous.reads import WindowReader
-from iotdb_cluster.requests.continuous.targets import RunTargets
+from iotdb_cluster.requests.continuous.targets import RunTargets, names_of
 from iotdb_cluster.requests.continuous.update import WindowUpdate, check_current
 from iotdb_cluster.requests.into.select_into import SelectInto
 from iotdb_cluster.requests.into.targets import Copy
 from iotdb_cluster.requests.permissions import INSERT_TIMESERIES, READ_TIMESERIES, Permissions
 from iotdb_cluster.requests.sessions import Login, Session
+from iotdb_cluster.requests.widening import TypeChange, Widening
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.formats import Feature, supports
@@ -27,6 +31,8 @@ from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import TAG
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, RESULT_WRITES
+
+log = structlog.get_logger()
 
 _CELLS_MAX = 1_000_000
 """One run has about so many results. It covers at most a day, or an hour of rows without GROUP BY."""
@@ -49,6 +55,7 @@ class ContinuousQueryRun:
         context = QueryContext(0, clock, settings, CONSISTENCY_STRONG, self._schedule.zone, node.precision)
         # The windows have ended by the agreed time. A clock that is behind must not cut their last values short.
         context.present = GREATEST_TIME
+        self._context = context
         self._reader = WindowReader(node, context, self._statement)
         self._writes = Writes(
             node.context, node.cluster, node.group_client.guarded(partial(check_current, node, query))
@@ -61,10 +68,20 @@ class ContinuousQueryRun:
         return RunTargets(self._query, self._select, catalog, self._reader, self._node.cluster.ready_state())
 
     async def compute(self, pending: range) -> RunResult:
-        """Compute the first of the pending windows."""
+        """Compute the first of the pending windows. If a source or target is widened meanwhile, begin again."""
+        while True:
+            try:
+                return await self._compute(pending)
+            except TypeChanged:
+                # The local members must have applied the change before the series are looked up again.
+                self._reader = WindowReader(self._node, self._context, self._statement)
+
+    async def _compute(self, pending: range) -> RunResult:
         targets = await self.targets()
         windows = await self._first_windows(pending, targets) if len(pending) > 1 else pending
         parts = await targets.bind(windows or range(1))
+        if targets.too_narrow:
+            await self._widen(list(targets.too_narrow.values()))
         copies = [copy for part in parts for copy in part.copies]
         if not (copies or targets.left_out):
             return RunResult(windows.stop, _NO_SERIES)
@@ -77,6 +94,16 @@ class ContinuousQueryRun:
         await self._update_tags(copies, targets.known)
         notes = await update.notes(copies, self._schedule.start_of(pending.start))
         return RunResult(windows.stop, targets.describe_left_out(), notes)
+
+    async def _widen(self, changes: Sequence[TypeChange]) -> None:
+        """Raises `TypeChanged` if a target was widened. One with a result that would be rounded stays left out."""
+        if not supports(self._node.cluster.state.format, Feature.WIDENED_SERIES):
+            return
+        await check_current(self._node, self._query)
+        rounded = await Widening(self._node, changes).run(skips_rounded=True)
+        if widened := [change.path for change in changes if change.path not in rounded]:
+            log.info("continuous_query_widened_targets", name=self._query.name, targets=names_of(widened))
+            raise TypeChanged("the run has widened its targets")
 
     async def _first_windows(self, pending: range, targets: RunTargets) -> range:
         """Skip the windows before the next point, held value or result, and take as many as one run may have."""

@@ -13,12 +13,14 @@ from iotdb_cluster.requests.continuous.parts import Part, SourceParts
 from iotdb_cluster.requests.continuous.reads import WindowReader
 from iotdb_cluster.requests.into.select_into import type_refusal
 from iotdb_cluster.requests.into.targets import Copy, columns_of, is_one_to_one
+from iotdb_cluster.requests.widening import TypeChange
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import check_series
-from iotdb_cluster.types.schema import SOURCE, TAG, Properties
+from iotdb_cluster.types.schema import SOURCE, TAG, DataType, Properties, TimeseriesSchema
+from iotdb_cluster.types.widening import former_types, type_for_both
 
 _NAMED_MAX = 3
 """A message names so many of the series that were left out."""
@@ -50,6 +52,8 @@ class RunTargets:
         self.stored = list({series.path: series for each in query.writes for series in catalog[each]}.values())
         self.left_out: dict[str, RequestError] = dict(self._parts.unfit)
         """The sources without results, each with the reason."""
+        self.too_narrow: dict[str, TypeChange] = {}
+        """The targets that no longer take their results, because a source was widened."""
         may_share = self._parts.is_divided and not is_one_to_one(select)
         self._notes_source = may_share and supports(state.format, Feature.QUERY_UPKEEP)
 
@@ -105,8 +109,16 @@ class RunTargets:
             refusal = _path_refusal(copy) if target is None else type_refusal(copy, bound.distinct[copy.place], target)
             if refusal is None:
                 yield copy._replace(props=self._inherited(copy))
-            else:
-                self.leave_out(copy, refusal)
+                continue
+            self.leave_out(copy, refusal)
+            if target is not None:
+                self._note_if_too_narrow(copy, bound.distinct[copy.place].data_type, target.schema)
+
+    def _note_if_too_narrow(self, copy: Copy, result_type: DataType, target: TimeseriesSchema) -> None:
+        sources = [self.known[path].schema for path in copy.selected]
+        wider = type_for_both(target.logical_type or target.data_type, result_type)
+        if wider is not None and any(former_types(source.data_type, source.props) for source in sources):
+            self.too_narrow[target.path] = TypeChange(target.path, target.data_type, wider)
 
     def _inherited(self, copy: Copy) -> Properties:
         """The tags that all selected series of a column have, including those that their paths stand for."""

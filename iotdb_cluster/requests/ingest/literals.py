@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from iotdb_cluster.columns.values import rounding_error
+from iotdb_cluster.columns.values import advice_for_text, rounding_error
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.query.scan.catalog import CatalogReader
@@ -87,7 +87,8 @@ def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float
             return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
         case _ if kind in STRING_TYPES and value is not None:
             return (value if isinstance(value, str) else constant.text).encode("utf-8", "surrogateescape")
+    advice = advice_for_text(constant.text, kind) if isinstance(kind, DataType) else ""
     raise MetadataRefused(
         f"Fail to insert measurements [{name}] caused by "
-        f"[data type is not consistent, input {constant.text[:60]}, registered {kind.name}]"
+        f"[data type is not consistent, input {constant.text[:60]}, registered {kind.name}]{advice}"
     )

@@ -21,14 +21,17 @@ from iotdb_cluster.requests.pipes.contents import Columns, columns_of, schema_of
 from iotdb_cluster.requests.pipes.edge import check_id
 from iotdb_cluster.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.requests.series_copies import create_copies
+from iotdb_cluster.requests.widening import TypeChange, Widening
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.statements import DeleteData
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.jobs import safe_text
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan, DeletePlan, start_recording_plan
 from iotdb_cluster.types.schema import ALIAS, Measurement
 from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.widening import can_widen
 
 ORIGINS_MAX = 16
 
@@ -71,7 +74,7 @@ async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
 
 
 async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: PipeSchema) -> None:
-    """Create the series that are missing, give the others these properties, and add the tag keys.
+    """Create the series that are missing, give the others these properties or wider types, and add the tag keys.
 
     What cannot be done is left as it is, such as a series below another one. The sender sees that in the schema.
     """
@@ -88,6 +91,15 @@ async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: P
     await _to_devices(call, target, [(paths.split_series(plan.path)[0], encode_plan(plan)) for plan in changes.altered])
     if changes.created:
         await create_copies(call.node, target, changes.created, call.deadline)
+    if changes.widened and supports(call.node.cluster.ready_state().format, Feature.WIDENED_SERIES):
+        await _widen(call, target, changes.widened)
+
+
+async def _widen(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> None:
+    series = [change.path for change in changes]
+    with audited("WidenByPipe", target, call.session.user, call.session.login.address, series):
+        rounded = await Widening(call.node, changes).run(skips_rounded=True)
+        series[:] = [path for path in series if path not in rounded]
 
 
 async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: DeviceRows) -> int:
@@ -154,27 +166,34 @@ def _check_columns(rows: DeviceRows, known: Columns) -> None:
         if column.valid is not None:
             lacks &= np.logical_or.reduceat(column.valid, starts)
         if lacks.any():
-            raise ChangeRunning(f"a series {key[0]} of the type {key[1].name} was deleted at the centre meanwhile")
+            raise ChangeRunning(f"a series {key[0]} of the type {key[1].name} was deleted or widened at the centre")
 
 
 class _SchemaChanges(NamedTuple):
     created: list[CreateSeriesPlan]
     altered: list[ChangePropertiesPlan]
+    widened: list[TypeChange]
 
 
 def _schema_changes(target: str, present: PipeSchema, wanted: PipeSchema) -> _SchemaChanges:
     missing: dict[tuple[Measurement, ...], list[str]] = {}
     altered: list[ChangePropertiesPlan] = []
+    widened: list[TypeChange] = []
     for device, measurements in sorted(wanted.devices.items()):
         existing = {series.name: series for series in present.devices.get(device, ())}
         if new := tuple([series for series in measurements if series.name not in existing]):
             missing.setdefault(new, []).append(target + device)
         altered += _altered(target + device, existing, [series for series in measurements if series.name in existing])
+        for series in measurements:
+            if (old := existing.get(series.name)) is not None and can_widen(old.sql_type, series.sql_type):
+                widened.append(
+                    TypeChange(paths.series_path(target + device, old.name), old.data_type, series.data_type)
+                )
     for measurements in missing:
         for series in measurements:
             paths.check_measurement(series.name)
     created = [CreateSeriesPlan(target, tuple(devices), new) for new, devices in missing.items()]
-    return _SchemaChanges(created, altered)
+    return _SchemaChanges(created, altered, widened)
 
 
 def _altered(

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import structlog
 
-from iotdb_cluster.errors import RequestError, SqlTreeRefused, StatusCode
+from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
 from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.context import QueryContext, QueryTooLong
 from iotdb_cluster.query.cursors import OpenQueries, OpenQuery
@@ -136,12 +136,18 @@ class Statements:
             query.answer = answer
             return query.id, answer, await query.page(fetch_size or 0, self._node.page_max_bytes)
 
+        async def begin_read() -> tuple[int, Answer, Sequence[Rows]]:
+            try:
+                return await begin()
+            except TypeChanged as change:
+                raise SlotMoving(change.message) from change
+
         try:
             with query.using(), nullcontext() if is_urgent else self._heavy.first_call(context, text, session.user):
-                # A slot may move between the search for series and their first rows.
+                # A slot may move, or a series be widened, between the search for series and their first rows.
                 is_read = isinstance(statement, Query) and not statement.into
                 return await (
-                    self._node.group_client.retry_while_moving(begin, context.deadline) if is_read else begin()
+                    self._node.group_client.retry_while_moving(begin_read, context.deadline) if is_read else begin()
                 )
         except BaseException as error:
             self._end_failed(query, error)

@@ -17,6 +17,7 @@ from iotdb_cluster.requests.sessions import Session
 from iotdb_cluster.requests.statements.accounts import AccountStatements, check_privileges
 from iotdb_cluster.requests.statements.clock import accept_clock
 from iotdb_cluster.requests.statements.continuous_queries import ContinuousQueryChanges, warning_of_dropped_user
+from iotdb_cluster.requests.statements.data_types import DataTypeChange
 from iotdb_cluster.requests.statements.databases import DatabaseStatements
 from iotdb_cluster.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.requests.statements.inserts import InsertStatements
@@ -33,6 +34,7 @@ _AUDITED = (
     account_sql.AccountChange
     | sql.DeleteData
     | sql.DeleteTimeseries
+    | sql.SetDataType
     | sql.CreateDatabase
     | sql.AlterDatabase
     | sql.DropDatabases
@@ -128,6 +130,8 @@ class UpdateExecutor:
                 await SeriesStatements(update).create(statement)
             case sql.AlterTimeseries():
                 await SeriesStatements(update).alter(statement)
+            case sql.SetDataType():
+                await DataTypeChange(update, statement).carry_out()
             case sql.StatementSequence(statements):
                 for each in statements:
                     await self.carry_out(each)

@@ -13,19 +13,25 @@ from iotdb_cluster.errors import (
     NoReplica,
     RequestError,
     SlotMoving,
+    TypeChanged,
 )
 from iotdb_cluster.query.context import QueryTooLong
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.old_wording import kind_by_wording
 
 _CLASSES: Mapping[int | None, type[RequestError]] = {
-    each.kind: each for each in (NoReplica, SlotMoving, QueryTooLong, BlockMustBeSplit, BelowSeries, NeedsQuotes)
+    each.kind: each
+    for each in (NoReplica, SlotMoving, QueryTooLong, BlockMustBeSplit, BelowSeries, NeedsQuotes, TypeChanged)
 }
 
 
 def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind | None:
     """The kind that another node is told. None for a success or an ordinary error, and before its format."""
-    feature = Feature.TYPED_REFUSALS if isinstance(error, BelowSeries | NeedsQuotes) else Feature.TYPED_ROUTING_ERRORS
+    feature = (
+        Feature.TYPED_REFUSALS
+        if isinstance(error, BelowSeries | NeedsQuotes | TypeChanged)
+        else Feature.TYPED_ROUTING_ERRORS
+    )
     if error is None or not supports(cluster_format, feature):
         return None
     return error.kind

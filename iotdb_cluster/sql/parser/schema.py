@@ -137,9 +137,7 @@ def _series(reader: Reader, path: str, props: dict[str, str]) -> sql.CreateTimes
     reader.accept("WITH")
     if reader.accept("DATATYPE"):
         reader.expect("=")
-    kind = reader.text_or_name().upper()
-    if kind not in _ENCODINGS:
-        raise_semantic_error(f"Unsupported datatype: {kind[:40]}; there are {', '.join(_ENCODINGS)}")
+    kind = _type_name(reader)
     options: dict[str, str] = {}
     while _has_option(reader):
         reader.accept(",")
@@ -155,6 +153,13 @@ def _series(reader: Reader, path: str, props: dict[str, str]) -> sql.CreateTimes
     encoding, compression = _storage(kind, options, "SNAPPY" if reader.is_2020 else "LZ4")
     schema = TimeseriesSchema(path, data_type, encoding, compression, tuple(sorted(props.items())))
     return sql.CreateTimeseries(schema, sql.names_dead_band(options))
+
+
+def _type_name(reader: Reader) -> str:
+    kind = reader.text_or_name().upper()
+    if kind not in _ENCODINGS:
+        raise_semantic_error(f"Unsupported datatype: {kind[:40]}; there are {', '.join(_ENCODINGS)}")
+    return kind
 
 
 def _tags_and_attributes(reader: Reader) -> dict[str, str]:
@@ -205,8 +210,10 @@ def delete_series(reader: Reader) -> sql.Statement:
 
 
 def alter(reader: Reader) -> sql.Statement:
-    """ALTER TIMESERIES, which changes tags, attributes and the alias."""
+    """ALTER TIMESERIES, which changes the type, or tags, attributes and the alias."""
     path = reader.pattern()
+    if reader.accept("SET", "DATA", "TYPE"):
+        return sql.SetDataType(path, _type_name(reader))
     action = Alteration[reader.expect_one_of(*Alteration.__members__)]
     match action:
         case Alteration.RENAME:

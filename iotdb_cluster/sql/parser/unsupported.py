@@ -56,10 +56,6 @@ _STATEMENTS = {
     rf"({_VERB}|CANCEL|PAUSE|RESUME) (ALL )?ARCHIVING": (
         "archiving is not supported: save old points with `iotdb-cluster export`, and let SET TTL delete them"
     ),
-    r"ALTER TIMESERIES .* SET DATA TYPE": (
-        "the type of a series cannot be changed: export its points, run DELETE TIMESERIES, "
-        "and import them with `iotdb-cluster import --types`"
-    ),
     r"ALTER USER \S+ RENAME": "users cannot be renamed: create a new user with the same grants, and drop the old one",
     # Queries
     r"SHOW (TIMESERIES|DEVICES) (.* )?ORDER BY": "ORDER BY is not supported in SHOW: sort the rows in the client",

@@ -6,6 +6,7 @@ from functools import partial
 from itertools import count, product
 
 from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.timeseries.jobs.choice import Choice
 from iotdb_cluster.timeseries.jobs.flush import Job, StoreDirectory, file_name, needed_deletions
@@ -39,6 +40,8 @@ class CompactionTask:
 
     base: Manifest
     choice: Choice
+    widened: WidenedSeries
+    """Those of the schema of `base`. With later ones, a backup of the new files would not fit its schema."""
     written: list[Indexed] = field(default_factory=list)
     files: tuple[DataFile, ...] = ()
     """All files of the database afterwards."""
@@ -103,12 +106,27 @@ class CompactionJob(Job):
         keys = {(name, data_type) for _, index in inputs for name, (_, data_type) in index.columns.items()}
         kind_cells = self._place.settings.kind_cells
         shares = [(file, share) for file, index in inputs for share in shares_of_file(index)]
+        if classes := self._task.widened.classes_in(keys):
+            widened_devices = frozenset[str]().union(*classes.values())
+            shares = [(file, part) for file, share in shares for part in self._converted(share, widened_devices)]
+            keys = set[ColumnKey]().union(*[share.columns for _, share in shares])
         used_cells = sum([share.rows * len(share.columns) for _, share in shares])
         if suits_one_file(keys, sum([file.rows for file, _ in inputs]), used_cells, kind_cells):
             return [(tuple(sorted(keys)), None)]
         if fits_one_file(keys):
             return layout_of_shares([share for _, share in shares], kind_cells)
         return layout_of_shares((left for each in shares for left in self._without_deleted_series(*each)), kind_cells)
+
+    def _converted(self, share: Share, widened_devices: frozenset[str]) -> Iterator[Share]:
+        """Divide a share by the columns that its devices have once their values are in their present types."""
+        members: dict[frozenset[ColumnKey], list[str]] = {}
+        for device in sorted(share.devices):
+            columns = share.columns
+            if device in widened_devices:
+                columns = frozenset([self._task.widened.present_key(device, key) for key in columns])
+            members.setdefault(columns, []).append(device)
+        for columns, devices in members.items():
+            yield Share(columns, devices, share.rows * len(devices) // len(share.devices))
 
     def _without_deleted_series(self, file: DataFile, share: Share) -> Iterator[Share]:
         """Leave out the series that are deleted whole. Such a series may exist again with another type."""
@@ -130,13 +148,13 @@ class CompactionJob(Job):
         task = self._task
         plan = self._place.plan(task.choice.database, self._next_file, self._version, task.base, signature)
         files = [each for each in task.choice.files if devices is None or not devices.isdisjoint(each[1].devices)]
-        columns = frozenset(signature)
+        columns = task.widened.with_former_keys(signature)
         self._next_file += 1
 
         def select(rows: DeviceRows) -> DeviceRows:
             if self._should_stop():
                 raise _Stopped
-            return rows if devices is None else select_devices(rows, devices).with_values()
+            return task.widened.convert(rows if devices is None else select_devices(rows, devices).with_values())
 
         def rows() -> Iterator[DeviceRows]:
             opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Corruption, RequestError
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
@@ -128,6 +129,7 @@ class FlushTask:
     databases: tuple[DatabaseToFlush, ...]
     schema_changes: Iterable[Change]
     version: int
+    widened: WidenedSeries
     repaired: tuple[Corruption, ...] = ()
     """The damage of the catalog that this flush ends. `base` then has no schema, and the changes create all of it."""
     files: dict[str, tuple[Indexed, ...]] = field(default_factory=dict)
@@ -187,7 +189,7 @@ class FlushJob(Job):
 
     def _write(self, database: DatabaseToFlush) -> Iterator[Indexed]:
         blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in database.memory.parts()]
-        by_kind = joined_by_kind([rows for rows in blocks if len(rows)])
+        by_kind = joined_by_kind([self._task.widened.convert(rows) for rows in blocks if len(rows)])
         for parts in _by_partition(by_kind, database.files, self._place.settings):
             files = layout_of_blocks(parts, self._place.settings.kind_cells)
             split = self._place.splits.get(database.path)

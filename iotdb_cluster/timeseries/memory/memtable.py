@@ -132,6 +132,8 @@ class SeriesMemory:
     device: str
     measurement: str
     data_type: DataType
+    former_types: tuple[DataType, ...]
+    """The types of the points from before the series was widened, oldest first."""
     blocks: Sequence[MemoryBlock]
     rows: Sequence[Row]
     deletions: tuple[Deletion, ...]
@@ -156,7 +158,8 @@ class SeriesMemory:
         return found
 
     def _merged(self, blocks: Sequence[MemoryBlock], rows: Sequence[Row]) -> Points:
-        sources = [(self._in_block(block.rows), block.clean) for block in blocks]
+        types = (*self.former_types, self.data_type)
+        sources = [(self._in_block(block.rows, stored), block.clean) for block in blocks for stored in types]
         times: list[Times] = []
         values: list[Values] = []
         for points, clean in [*sources, (self._waiting(rows), self.clean)] if rows else sources:
@@ -178,15 +181,15 @@ class SeriesMemory:
         for device, time, shape, row in rows:
             if device == self.device and self.measurement in shape.places:
                 at = shape.places[self.measurement]
-                if shape.keys[at][1] is self.data_type:
+                if shape.keys[at][1] is self.data_type or shape.keys[at][1] in self.former_types:
                     times.append(time)
                     values.append(row[at])
         return Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
 
-    def _in_block(self, rows: DeviceRows) -> Points | None:
-        """The points in a block, in its order."""
+    def _in_block(self, rows: DeviceRows, stored: DataType) -> Points | None:
+        """The points of one type in a block, in its order."""
         at = bisect_left(rows.devices, self.device)
-        column = rows.columns.get((self.measurement, self.data_type))
+        column = rows.columns.get((self.measurement, stored))
         if column is None or rows.devices[at : at + 1] != (self.device,):
             return None
         low, high = rows.bounds(at)
@@ -256,10 +259,19 @@ class MemoryTable:
         self.empty_cells += len(rows) * len(rows.columns) - block.points
         return block.size_bytes
 
-    def view(self, device: str, measurement: str, data_type: DataType, deletions: tuple[Deletion, ...]) -> SeriesMemory:
+    def view(
+        self,
+        device: str,
+        measurement: str,
+        data_type: DataType,
+        former_types: tuple[DataType, ...],
+        deletions: tuple[Deletion, ...],
+    ) -> SeriesMemory:
         """The current state of a series."""
         rows = tuple(self.rows) if device in self._row_devices else ()
-        return SeriesMemory(device, measurement, data_type, tuple(self.blocks), rows, deletions, self.clean)
+        return SeriesMemory(
+            device, measurement, data_type, former_types, tuple(self.blocks), rows, deletions, self.clean
+        )
 
     def open_parts(self) -> list[MemoryBlock | WaitingRows]:
         """All rows, oldest first. This is quick, so a reader may call it under the lock."""

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import Any
 
+from iotdb_cluster.columns.widening import WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
@@ -79,6 +80,14 @@ class DatabaseContent:
     device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
     changes: ChangedRanges = field(default_factory=ChangedRanges)
     generation: Generation = OLD_GENERATION
+
+    @property
+    def widened(self) -> WidenedSeries:
+        of_device: dict[str, WideKeys] = {}
+        for run in self.runs:
+            if keys := wide_keys(run.measurements):
+                of_device |= {device: keys | of_device.get(device, keys) for device in run.devices}
+        return WidenedSeries(of_device)
 
     @property
     def series(self) -> tuple[Series, ...]:

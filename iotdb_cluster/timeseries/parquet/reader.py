@@ -216,8 +216,8 @@ class FileReader:
         self, segment: int, column: ColumnKey, names: Sequence[str], *, keep: bool
     ) -> RunStatistics | None:
         """The hours of a segment in which a column has points, or None. With `keep`, they stay in the cache."""
-        position, data_type = self.index.columns.get(column[0], (0, None))
-        if data_type is not column[1]:
+        position = self.index.position_of(column)
+        if position is None:
             return None
         key = self._path, "hours", segment, position, tuple(names)
         found: RunStatistics | None = self._access.cache.get(key)

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.memory.deletions import NOTHING_DELETED, Deletion
@@ -106,6 +107,7 @@ class DatabaseView:
     memory: tuple[MemoryBlock | WaitingRows, ...]
     deletions: tuple[Deletion, ...]
     """Those that may affect the database."""
+    widened: WidenedSeries = NONE_WIDENED
 
     @property
     def pinned(self) -> list[str]:

@@ -12,8 +12,9 @@ from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.columns.frames import Mask, ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import Times
+from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.timeseries.memory.deletions import Deletion, without_deleted
-from iotdb_cluster.timeseries.memory.memtable import MemoryBlock
+from iotdb_cluster.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.timeseries.read.chunks import (
@@ -37,6 +38,7 @@ from iotdb_cluster.timeseries.read.chunks import (
 )
 from iotdb_cluster.timeseries.read.database import DatabaseView
 from iotdb_cluster.timeseries.read.deleted_rows import matches
+from iotdb_cluster.timeseries.read.widened_files import file_sources
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.precision import LEAST_TIME
 
@@ -53,10 +55,12 @@ class DatabaseReader:
         self.database = view.database
         self.devices = tuple(sorted(view.devices))
         self.cache = access.cache
+        self.widened = view.widened
+        """A caller that has found its series earlier must check their types here. In a former type, they are empty."""
         self._access = access
         self._deletions = view.deletions
-        self._files = [FileSource(access, file, index) for file, index in view.files]
-        self._blocks = [BlockSource(each if isinstance(each, MemoryBlock) else each.as_block()) for each in view.memory]
+        self._files = list(file_sources(view, access))
+        self._blocks = [BlockSource(_block_of(each, view.widened)) for each in view.memory]
         self._sources: list[Source] = [*self._files, *self._blocks]
         """The oldest comes first."""
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
@@ -310,6 +314,12 @@ def _are_in_order(sources: Sequence[Source]) -> bool:
         return False
     spans = sorted([(each.min_time, each.max_time) for each in sources])
     return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
+
+
+def _block_of(memory: MemoryBlock | WaitingRows, widened: WidenedSeries) -> MemoryBlock:
+    block = memory if isinstance(memory, MemoryBlock) else memory.as_block()
+    rows = widened.convert(block.rows)
+    return block if rows is block.rows else MemoryBlock(rows, block.clean)
 
 
 def _by_device(parts: Positions) -> tuple[Positions, Mask]:

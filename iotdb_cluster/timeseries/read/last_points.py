@@ -107,6 +107,7 @@ class LastPointSearch:
         with ExitStack() as stack:
             readers = [stack.enter_context(closing(each)) for each in self.open_devices(positions, len(wanted))]
             for reader in readers:
+                self._check_types(reader, wanted)
                 in_table = np.array([positions[device] for device in reader.devices])
                 chunks = reader.chunks(choose_parts(reader, self.first, self.last))
                 # With the newest chunks first, most of the older ones cannot have a later point.
@@ -115,6 +116,12 @@ class LastPointSearch:
                     devices = in_table[chunk.parts[:, DEVICE]]
                     own = wanted[ranges(starts[devices], counts[devices])]
                     self._search_chunk(reader, chunk, own, np.arange(len(devices)).repeat(counts[devices]))
+
+    def _check_types(self, reader: DatabaseReader, wanted: Positions) -> None:
+        series = self.points.series
+        for number, own in equal_numbers(series.key_of[wanted]) if reader.widened else ():
+            devices = map(series.devices.__getitem__, series.device_of[wanted[own]])
+            reader.widened.check_current(series.keys[number], devices)
 
     def _search_chunk(self, reader: DatabaseReader, chunk: Chunk, wanted: Positions, part_of: Positions) -> None:
         """`part_of` has, for each wanted series, the position of its device's part in the chunk."""

@@ -11,12 +11,15 @@ from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import NATIVE, TIME, Times, Value, Values, python_value
 from iotdb_cluster.timeseries.memory.deletions import Span, spans_left, spans_without
 from iotdb_cluster.timeseries.parquet.format import FileIndex, Fill, Part
+from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.parquet.reader import FileAccess, FileReader
 from iotdb_cluster.timeseries.read.database import SeriesView
 from iotdb_cluster.timeseries.read.pieces import Segment, WholePart, matching_spans, pieces_in_order
+from iotdb_cluster.timeseries.read.widened_files import WideningReader
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.precision import GREATEST_TIME
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import former_types
 
 Point = tuple[int, Value]
 """Time and value."""
@@ -142,7 +145,8 @@ def parts_between(
     """The parts with points between two times: the position of the file, the part, and the times of it that count."""
     for age, (file, index) in enumerate(view.files):
         if file.max_time >= first and file.min_time <= last and _has_series(view, index):
-            reader, spans = FileReader(access, file, index), spans_left(view.deletions, file.clean, first, last)
+            reader = _reader_of(view, access, file, index)
+            spans = spans_left(view.deletions, file.clean, first, last)
             for (low, high), part in product(spans, _parts_with_values(view, index)):
                 if part.max_time >= low and part.min_time <= high:
                     yield (
@@ -165,7 +169,7 @@ def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> tupl
         least = first if found is None else found[0] + (age < newest)
         if file.max_time < least or file.min_time > last or not _has_series(view, index):
             continue
-        reader = FileReader(access, file, index)
+        reader = _reader_of(view, access, file, index)
         for span in reversed(spans_left(view.deletions, file.clean, least, last)):
             point = _last_in_file(reader, _parts_with_values(view, index), view, span)
             if point is not None:
@@ -191,9 +195,18 @@ def _last_in_file(reader: FileReader, parts: list[Part], view: SeriesView, span:
 
 
 def _has_series(view: SeriesView, index: FileIndex) -> bool:
-    """True if a file has the series. A column of another type belongs to an earlier series, which was deleted."""
+    """True if a file has the series. A column of a type that it never had belongs to a deleted one."""
     found = index.columns.get(view.measurement)
-    return found is not None and found[1] is view.data_type
+    if found is None:
+        return False
+    return found[1] is view.data_type or found[1] in former_types(view.data_type, view.schema.props)
+
+
+def _reader_of(view: SeriesView, access: FileAccess, file: DataFile, index: FileIndex) -> FileReader:
+    key = view.measurement, view.data_type
+    if index.position_of(key) is None:
+        return WideningReader(access, file, index, frozenset({key}))
+    return FileReader(access, file, index)
 
 
 def _parts_with_values(view: SeriesView, index: FileIndex) -> list[Part]:

@@ -6,6 +6,7 @@ Every line is a JSON array:
     ["series", path, created, measurements, devices]  adds the measurements to each device
     ["remove", pattern, bucket...]                    deletes series, of these buckets if there are any
     ["properties", path, pairs]                       replaces the properties of a series
+    ["replace", device, measurement]                  replaces a series that is being widened (format 7)
 `created` is the position of the first series in the order of creation. The others follow, device by device. A
 measurement is [name, type, encoding, compression], followed by a list of pairs if it has properties.
 
@@ -80,6 +81,9 @@ class SchemaJournal:
     def properties_changed(self, path: str, props: Properties) -> None:
         self._add(("properties", path, props))
 
+    def series_replaced(self, device: str, series: Measurement) -> None:
+        self._add(("replace", device, _measurement_json(series)))
+
     def series_added(self, database: str, created: int, measurements: tuple[Measurement, ...], device: str) -> None:
         """A device got measurements. The first series has the number `created`."""
         if self._open is not None:
@@ -136,6 +140,8 @@ def apply_change(tree: SchemaTree, change: Any) -> None:
             tree.remove_series(list(tree.matching(Pattern.parse(pattern), frozenset(buckets) or None)))
         case ["properties", str(path), [*pairs]]:
             tree.change_properties(path, _properties(pairs))
+        case ["replace", str(device), [*fields]]:
+            tree.replace_series(device, _measurement(fields))
         case ["series", str(database), *fields]:
             run = _run(database, *fields)
             for here in filter(None, map(tree.devices.get, run.devices)):

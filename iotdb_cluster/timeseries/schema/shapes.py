@@ -13,6 +13,7 @@ from iotdb_cluster.timeseries.schema.tree import CheckedLayout, Device, SchemaTr
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import widening_advice
 
 Refusal = tuple[RequestError, NDArray[np.intp]]
 """An error, and the positions of the rows that it refuses."""
@@ -58,8 +59,7 @@ def rows_without_series(schema: SchemaTree, block: Block, layout: CheckedLayout)
 def _no_series(schema: SchemaTree, device: str, key: ColumnKey) -> RequestError:
     """The error for a value that has no series of its type."""
     name, data_type = key
-    here = schema.devices.get(device)
-    known = None if here is None else here.template.measurements.get(name)
+    known = schema.measurement(device, name)
     if known is None:
         return schema.refusal_of(device, name)
     return wrong_type(device, name, known.data_type, data_type)
@@ -67,4 +67,5 @@ def _no_series(schema: SchemaTree, device: str, key: ColumnKey) -> RequestError:
 
 def wrong_type(device: str, measurement: str, is_type: DataType, given: DataType) -> WrongType:
     """The error for a value of the type `given`, which cannot be converted to the type of its series."""
-    return WrongType(f"{series_path(device, measurement)} is {is_type.name}: a value of type {given.name} does not fit")
+    cause = f"{series_path(device, measurement)} is {is_type.name}: a value of type {given.name} does not fit"
+    return WrongType(cause + widening_advice(is_type, given))

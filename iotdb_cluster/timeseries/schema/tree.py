@@ -11,7 +11,7 @@ from weakref import WeakValueDictionary, ref
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.timeseries.memory.memtable import RowShape
 from iotdb_cluster.types.bounded_cache import BoundedCache
@@ -30,6 +30,7 @@ from iotdb_cluster.types.paths import (
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
 from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties, TimeseriesSchema
+from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM, keeping_widening, watch_of
 
 _MAX_SHAPES = 64
 _LAYOUTS_MAX_BYTES = 16 << 20
@@ -81,7 +82,9 @@ class Template:
         self.types = measurements
         """For checks of names and types only. Devices that differ in nothing but tags share this object."""
         if len(measurements) <= _MOST_SHARED and any(each.props for each in measurements.values()):
-            self.types = _plain(tuple([(name, each.data_type) for name, each in measurements.items()]))
+            self.types = _plain(
+                tuple([(name, each.data_type, _first_type(each)) for name, each in measurements.items()])
+            )
         self._derived: WeakValueDictionary[object, Template] = WeakValueDictionary()
         self._latest: tuple[object, ref[Template]] | None = None
         """The last call of `with_more` and its result. Similar devices are often created one after the other."""
@@ -96,6 +99,14 @@ class Template:
     @cached_property
     def is_aligned(self) -> bool:
         return any((ALIGNED, "true") in each.props for each in self.measurements.values())
+
+    @cached_property
+    def widened(self) -> WideKeys:
+        return wide_keys(self.measurements.values())
+
+    @cached_property
+    def watched(self) -> frozenset[str]:
+        return frozenset([name for name, each in self.measurements.items() if watch_of(each) is not None])
 
     def with_more(self, measurements: tuple[Measurement, ...]) -> "Template":
         """The template for a device that also gets these measurements."""
@@ -121,8 +132,13 @@ class Template:
 
 
 @lru_cache(256)
-def _plain(keys: tuple[ColumnKey, ...]) -> Mapping[str, Measurement]:
-    return {name: Measurement(name, data_type) for name, data_type in keys}
+def _plain(heads: tuple[tuple[str, DataType, Properties], ...]) -> Mapping[str, Measurement]:
+    return {name: Measurement(name, data_type, props=props) for name, data_type, props in heads}
+
+
+def _first_type(series: Measurement) -> Properties:
+    """The only property that decides which types a series takes."""
+    return tuple([pair for pair in series.props if pair[0] == WIDENED_FROM]) if series.props else ()
 
 
 def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
@@ -289,10 +305,22 @@ class SchemaTree:
         self._layouts: BoundedCache[tuple[Sequence[str], ColumnKeys], CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
         """Results of `checked` since the last change of a series."""
         self.branches: dict[str, Branch] = {}
+        self.watched: dict[str, frozenset[str]] = {}
+        """By device, the measurements that are watched for integers that DOUBLE would round."""
+        self._wide_keys: dict[str, WideKeys] = {}
+        self._widened: WidenedSeries | None = NONE_WIDENED
+        """A copy of `_wide_keys` for other threads. None until it is needed after a change."""
+
+    @property
+    def widened(self) -> WidenedSeries:
+        """The caller holds the store's lock, or is the thread that changes the schema."""
+        if self._widened is None:
+            self._widened = WidenedSeries(dict(self._wide_keys))
+        return self._widened
 
     @property
     def change_count(self) -> int:
-        """Grows with each series that is created or deleted. It is the same after a restart."""
+        """Grows with each series that is created, widened or deleted. It is the same after a restart."""
         created = self.next_created - 1
         deleted = created - self.branches.get(ROOT, NO_BRANCH).series
         return created + deleted
@@ -419,6 +447,8 @@ class SchemaTree:
             here = self.devices[device] = self.databases[database][device] = Device(device, database)
         first = self.next_created if first is None else first
         here.add(measurements, range(first, first + len(measurements)))
+        if any(key in (WIDENED_FROM, ROUNDING_WATCH) for each in measurements for key, _ in each.props):
+            self._note_widening(device, here.template)
         child = here.path
         while parent := split_series(child)[0]:
             branch = self.branches.get(parent) or self.branches.setdefault(parent, Branch())
@@ -434,15 +464,35 @@ class SchemaTree:
         found = self.find(plan.path)
         if found is None:
             raise PathNotFound(f"Path [{plan.path}] does not exist")
-        if found.schema.props not in (plan.before, plan.after):
+        present = found.schema.props
+        if present not in (keeping_widening(plan.before, present), keeping_widening(plan.after, present)):
             raise MetadataRefused(f"{plan.path} was changed by somebody else at the same time; nothing was done")
 
     def change_properties(self, path: str, props: Properties) -> None:
         """Replace the properties of a series that exists."""
         device, name = split_series(path)
         here = self.devices[device]
-        here.replace(replace(here.template.measurements[name], props=props))
+        series = here.template.measurements[name]
+        here.replace(replace(series, props=keeping_widening(props, series.props)))
         self._end_change()
+
+    def replace_series(self, device: str, series: Measurement) -> None:
+        """A series that exists was widened, or its watch has changed."""
+        here = self.devices[device]
+        if here.template.measurements[series.name].data_type is not series.data_type:
+            self.next_created += 1  # No series gets this number, but caches of types depend on `change_count`.
+        here.replace(series)
+        self._note_widening(device, here.template)
+        self._end_change()
+
+    def _note_widening(self, device: str, template: Template) -> None:
+        if template.widened != self._wide_keys.pop(device, frozenset()):
+            self._widened = None
+        if template.widened:
+            self._wide_keys[device] = template.widened
+        self.watched.pop(device, None)
+        if template.watched:
+            self.watched[device] = template.watched
 
     def remove_series(self, found: Iterable[tuple[Device, Sequence[str]]]) -> None:
         """Remove series of devices, and the devices that lose all of them."""
@@ -468,6 +518,10 @@ class SchemaTree:
         device, measurement = split_series(path)
         found = self.devices.get(device)
         return found.series(measurement) if found and measurement in found.template.measurements else None
+
+    def measurement(self, device: str, name: str) -> Measurement | None:
+        here = self.devices.get(device)
+        return None if here is None else here.template.measurements.get(name)
 
     def is_series_and_node(self, path: str) -> bool:
         """True for a series with devices at or below its path. Only different parts of a spread database make both."""
@@ -500,6 +554,8 @@ class SchemaTree:
     def _count_off(self, device: str, series: int) -> None:
         """A device has lost some series, and may be gone."""
         child, is_gone = device, device not in self.devices
+        if device in self._wide_keys or device in self.watched:
+            self._note_widening(device, NO_MEASUREMENTS if is_gone else self.devices[device].template)
         while parent := split_series(child)[0]:
             branch = self.branches[parent]
             branch.devices -= is_gone

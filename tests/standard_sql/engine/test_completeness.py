@@ -36,6 +36,17 @@ def test_a_revoked_privilege_fails_the_query(node, database, monkeypatch):
         assert "incomplete" in own.error(QUERIES[0]).message
 
 
+@pytest.mark.parametrize("sql", ["SELECT v FROM m LIMIT 1", "SELECT sum(v) FROM m", "SELECT v FROM m WHERE v > 0.5"])
+def test_a_widening_fails_a_running_query_and_the_next_one_has_the_new_type(database, monkeypatch, sql):
+    database.execute("CREATE TIMESERIES $.m.a.v INT32", "INSERT INTO $.m.a(time, v) VALUES (1, 1)", "FLUSH")
+    assert "[(1,)]" == repr(database.rows(sql)) == repr(database.rows(sql))
+    run_before_the_first_read(monkeypatch, lambda: database.execute("ALTER TIMESERIES $.m.a.v SET DATA TYPE DOUBLE"))
+    assert "again" in database.error(sql).message
+    assert "[(1.0,)]" == repr(database.rows(sql))
+    database.execute("INSERT INTO $.m.a(time, v) VALUES (1, 0.75)")
+    assert [(0.75,)] == database.rows(sql)
+
+
 def test_a_new_series_does_not(database, monkeypatch):
     database.execute("INSERT INTO $.m.a(time, v) VALUES (1, 1.5)")
     run_before_the_first_read(monkeypatch, lambda: database.execute("INSERT INTO $.m.a(time, w) VALUES (1, 2)"))

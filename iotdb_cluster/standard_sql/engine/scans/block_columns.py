@@ -10,11 +10,13 @@ import pyarrow.compute as pc
 from iotdb_cluster.client.device_calls import DeviceBlock
 from iotdb_cluster.columns.arrow_arrays import column_to_arrow
 from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.widening import check_no_wider
 from iotdb_cluster.standard_sql.engine.column_types import converted
 from iotdb_cluster.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.standard_sql.engine.tables import TIME, Field
 from iotdb_cluster.standard_sql.engine.times import to_timestamps
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import wider_types
 
 KEY_TYPE = pa.dictionary(pa.int32(), pa.string())
 """Tags travel as dictionaries, so that no string is copied for each row."""
@@ -38,6 +40,7 @@ class BlockColumns:
                 self._device_of_rows, table.keys[name].take(self._devices), safe=False
             )
         if (field := table.fields.get(name)) is not None:
+            self._check_types(field)
             return self.of_field(field, field.type, lambda data_type: (field.measurement, data_type))
         times = pa.array(self._block.times, pa.int64())
         return to_timestamps(times, table.precision) if name == TIME else times
@@ -73,6 +76,15 @@ class BlockColumns:
                 values = columns[field.name]
                 parts.append(nulls[field.type].slice(0, length) if values is None else values.slice(begin, length))
             yield pa.record_batch(parts, schema=schema)
+
+    def _check_types(self, field: Field) -> None:
+        """A series that was widened during the query would give nulls. With LIMIT, no later check may notice that."""
+        columns = self._block.columns
+        for stored in field.stored_types:
+            keys = [(field.measurement, wider) for wider in wider_types(stored) if wider not in field.stored_types]
+            if unexpected := {key: columns[key] for key in keys if key in columns}:
+                has_field = self._rows_with(field).to_numpy(zero_copy_only=False)
+                check_no_wider(unexpected, (field.measurement, stored), has_field)
 
     @cached_property
     def _device_of_rows(self) -> pa.Array:

@@ -1,6 +1,7 @@
 """Makes a scan fail instead of ending early.
 
-A node answers "no rows" for series that were dropped, or that the user may no longer read. That looks like their end.
+A node answers "no rows" for series that were dropped or widened, or that the user may no longer read. That looks like
+their end.
 """
 
 import time
@@ -45,7 +46,7 @@ class CompleteScan:
             if not device.series.items() <= readable.get(device.path, {}).items():
                 raise PgError(
                     SqlState.UNDEFINED_TABLE,
-                    f"series of {device.path} were dropped, or their privilege was revoked, while the query read "
-                    "them: its result is incomplete, so run it again",
+                    f"series of {device.path} were dropped, changed their type, or their privilege was revoked, while "
+                    "the query read them: its result is incomplete, so run it again",
                 )
         self._version = version
