@@ -43,10 +43,10 @@ def next_moves(missing: Iterable[SlotTransfer], book: MoveBook) -> tuple[SlotTra
     owed = book.owed_discards
     undecided = sum(record.decision is None for record in book.records)
     possible = [transfer for transfer in missing if GroupId(transfer.target) not in owed]
-    return tuple(islice(_moves_in_turn(possible), max(0, UNDECIDED_MOVES_MAX - undecided)))
+    return tuple(islice(moves_in_turn(possible), max(0, UNDECIDED_MOVES_MAX - undecided)))
 
 
-def _moves_in_turn(possible: Sequence[SlotTransfer]) -> Iterator[SlotTransfer]:
+def moves_in_turn(possible: Sequence[SlotTransfer]) -> Iterator[SlotTransfer]:
     """The first move of each transfer, then the second one of each, and so on."""
     longest = max((len(transfer.slots) for transfer in possible), default=0)
     for first in range(0, longest, SLOTS_PER_MOVE):

@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.node_changes import (
     describe_join,
     start_progress,
 )
-from iotdb_cluster.errors import CommandRefused, NodeEnded, RemoteError, Unreachable
+from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, NodeEnded, RemoteError, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, MoveReport, Report
 from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, report
@@ -120,6 +120,10 @@ def test_what_the_cluster_refuses_ends_with_1_and_the_reason(play, answer, words
     outcome, said = play([answer])
     assert 1 == outcome == RemovalResult.REFUSED
     assert words in said[-1]
+
+
+def test_a_removal_that_does_not_fit_is_asked_for_only_once(play):
+    assert (RemovalResult.REFUSED, ["not removed: a:1 lacks 20 MB"]) == play([DiskNearlyFull("a:1 lacks 20 MB")])
 
 
 def test_a_node_that_the_cluster_does_not_know_is_named_whatever_else_is_wrong(play):

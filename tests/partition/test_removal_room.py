@@ -1,6 +1,7 @@
 """How much disk a removal needs on the nodes that stay."""
 
 import itertools
+import math
 
 import pytest
 
@@ -44,7 +45,10 @@ def test_the_room_for_whole_databases(replica_num, mb_by_header, expected):
     assert expected == mb_to_remove_the_fourth(table, Placement(sizes=sizes))
 
 
-def test_a_spread_database_needs_the_missing_quarter_and_one_bucket():
+def test_a_spread_database_needs_the_missing_quarter_and_the_buckets_of_one_move():
     table = table_of(3).with_spread("root.plant", [1, 2, 3, 4])
     sizes = {"root.plant": dict.fromkeys(table.slot_map.slots_of("root.plant"), MIB)}
-    assert [BUCKETS // 4 + 1] * 3 == mb_to_remove_the_fourth(table, Placement({"root.plant": ALL_GROUPS}, sizes))
+    quarter = BUCKETS // 4
+    assert [quarter + math.ceil(quarter / 3)] * 3 == mb_to_remove_the_fourth(
+        table, Placement({"root.plant": ALL_GROUPS}, sizes)
+    )

@@ -131,7 +131,10 @@ class Removal(_Watch):
     def _ask(self, ends_at_s: float, members: Sequence[Node], *, is_known: bool) -> str | None:
         """Ask until the cluster agrees; returns the reason if it does not."""
         while True:
-            answer = self._ask_each(ends_at_s)
+            try:
+                answer = self._ask_each(ends_at_s)
+            except CommandRefused as refusal:
+                return str(refusal)
             if answer == AGREE:
                 return None
             # The interface checks the size of the cluster first, but an unknown address is the more useful reason.
@@ -147,7 +150,7 @@ class Removal(_Watch):
             time.sleep(POLL_S)
 
     def _ask_each(self, ends_at_s: float) -> int | None:
-        """The first answer that is more than "ask again"; None if there is none."""
+        """The first answer that is more than "ask again"; None if there is none. Raises a final refusal."""
         for address in self.asked:
             timeout_ms = min(CALL_TIMEOUT_MS, int(max(1.0, ends_at_s - time.monotonic()) * 1000))
             try:
@@ -157,6 +160,8 @@ class Removal(_Watch):
                 self._tell(f"{address_text(address)}: {error.message}")
                 continue
             except RequestError as refusal:
+                if refusal.code == StatusCode.DISK_SPACE_INSUFFICIENT_ERROR:
+                    raise CommandRefused(refusal.message) from refusal
                 if self._refused_since_s is None:
                     self._refused_since_s = time.monotonic()
                 self._reason = refusal.message
