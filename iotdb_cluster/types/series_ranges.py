@@ -42,7 +42,7 @@ class SeriesRanges:
     def with_ranges(self, ranges: Iterable[tuple[SeriesKey, Span]]) -> "SeriesRanges":
         added: dict[SeriesKey, list[Span]] = {}
         for key, span in ranges:
-            if subtracted([span], self.of(key)):
+            if not any(known.first <= span.first and span.last <= known.last for known in self.of(key)):
                 added.setdefault(key, list(self.spans.get(key, ()))).append(span)
         return _bounded({**self.spans, **{key: joined(spans) for key, spans in added.items()}})
 
