@@ -3,7 +3,7 @@
 No advice may cost an only copy. So it never deletes a file, and the way out for a single node begins with a backup.
 """
 
-import shlex
+import re
 
 from iotdb_cluster.errors import Corruption, StorageFailure
 from iotdb_cluster.types.disk import Disk
@@ -29,7 +29,7 @@ def rescue_advice(data_dir: str) -> str:
     """For a stopped node that cannot start. Its damaged files may not tell whether it has replicas."""
     return (
         "delete nothing. If two other nodes run with replicas of its data, run 'iotdb-cluster rejoin'. Otherwise run "
-        f"'iotdb-cluster backup rescued --from-dir {shlex.quote(data_dir)}', which saves what the other files hold, "
+        f"'iotdb-cluster backup rescued --from-dir {_shell_word(data_dir)}', which saves what the other files hold, "
         "and prints the next steps"
     )
 
@@ -37,7 +37,7 @@ def rescue_advice(data_dir: str) -> str:
 def set_aside_advice(data_dir: str) -> str:
     """For a stopped node whose damaged data file has no replica."""
     return (
-        f"run 'iotdb-cluster check {shlex.quote(data_dir)} --set-aside'. It keeps the file in another directory, and "
+        f"run 'iotdb-cluster check {_shell_word(data_dir)} --set-aside'. It keeps the file in another directory, and "
         "says which points the node then lacks"
     )
 
@@ -46,3 +46,8 @@ def with_advice(damage: Corruption, data_dir: str) -> Corruption:
     """The damage that has prevented a start, with the command that helps."""
     advice = set_aside_advice if damage.path.endswith(DATA_FILE_SUFFIX) else rescue_advice
     return Corruption(damage.path, damage.offset, damage.what, advice(data_dir))
+
+
+def _shell_word(path: str) -> str:
+    """Escape a path without quotes, because the whole command stands in quotes."""
+    return re.sub(r"[^\w@%+=:,./-]", r"\\\g<0>", path)

@@ -6,7 +6,7 @@ from tests.nodes.rig import one_node
 
 @pytest.fixture
 def server(tmp_path):
-    with one_node(tmp_path) as node:
+    with one_node(tmp_path / "plant data") as node:
         yield Server(node.client_address, node)
 
 

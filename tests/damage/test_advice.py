@@ -60,7 +60,7 @@ def test_the_advice_of_status_keeps_the_points_since_the_last_backup(server):
             points_of(server)
         status = " ".join(command("status", "--meta", "{}:{}".format(*node.meta_address)).out.split())
         node.stop()
-        done = command(*words_of("check", status.replace("DATA_DIR", str(node.directory))))
+        done = command(*words_of("check", status.replace("DATA_DIR", f'"{node.directory}"')))
         node.start()
         next_point()
         server.run(*words_of("restore", done.out))

@@ -106,7 +106,8 @@ def test_a_node_with_a_damaged_log_comes_back_as_a_new_one(cluster, run_command)
     cluster.kill(node)
     segment = max((node.directory / "raft").iterdir(), key=lambda path: path.stat().st_size)
     data = bytearray(segment.read_bytes())
-    data[len(data) // 3] ^= 0x40
+    # The segment of a killed node ends with the zeros that were filled in ahead.
+    data[len(data.rstrip(b"\0")) // 3] ^= 0x40
     segment.write_bytes(data)
     cluster.start_node(node)
     assert 2 == node.process.wait(120)
