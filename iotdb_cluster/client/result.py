@@ -51,6 +51,8 @@ class QueryHandle:
     first: Any
     """The `QueryAnswer`. With `isAll`, there are no more rows, and the query is closed."""
     timeout_ms: int
+    on_message: Callable[[str | None], None] = lambda _: None
+    """Gets the message of each later page, which may have new warnings."""
 
 
 class Result:
@@ -251,6 +253,7 @@ class Result:
                 check(answer.status)
             except RemoteError as error:
                 raise typed(error) from error
+            self._opened.on_message(answer.status.statusType.message)
             if not answer.hasResultSet:
                 self._is_over = True
 

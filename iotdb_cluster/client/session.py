@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, tzinfo
 from functools import partial
 from typing import Any, Self, overload
@@ -528,8 +528,11 @@ class Session:
     def _start(self, sql: str, fetch_size: int, *, is_query: bool, repeatable: bool) -> QueryHandle:
         self.warning = None
         started = self._sql.start(sql, fetch_size, is_query=is_query, repeatable=repeatable)
-        self.warning = _warning_in(started.first.answer.status.statusType.message)
-        return started
+        self._note_warning(started.first.answer.status.statusType.message)
+        return replace(started, on_message=self._note_warning)
+
+    def _note_warning(self, message: str | None) -> None:
+        self.warning = _warning_in(message) or self.warning
 
     def _call(
         self,

@@ -64,7 +64,7 @@ class ContinuousQueries:
     """
     guarded: tuple[GuardedExpiry, ...] = ()
     losses: tuple[Loss, ...] = ()
-    """They outlive their query, until somebody clears them."""
+    """They outlive their query, until somebody clears them. Mere notices end with their query."""
 
     # -- questions ---------------------------------------------------------------------------------------------------
 
@@ -108,7 +108,8 @@ class ContinuousQueries:
         return max(times, default=ALL_TIMES.first)
 
     def losses_of(self, name: str) -> list[Loss]:
-        return [loss for loss in self.losses if loss.owner == name]
+        """The losses of a query, without its notices."""
+        return [loss for loss in self.losses if loss.owner == name and not loss.cause.is_notice]
 
     def check_new(self, new: ContinuousQuery) -> None:
         """Raise an error if a query cannot be added: because of its name, shared targets, or a cycle."""
@@ -140,7 +141,9 @@ class ContinuousQueries:
                 return self._after_addition(step)
             case ContinuousQueryDropped(name):
                 dropped = self.named(name)
-                return replace(self, queries=tuple(query for query in self.queries if query is not dropped))
+                queries = tuple(query for query in self.queries if query is not dropped)
+                losses = tuple(loss for loss in self.losses if not (loss.owner == name and loss.cause.is_notice))
+                return replace(self, queries=queries, losses=losses)
             case ContinuousQueryTakenOver(name, created, user, identity):
                 query = self.named(name)
                 if query.created != created:
@@ -210,7 +213,7 @@ class ContinuousQueries:
             query = self.named(seen.name)
             if query.first_pending < seen.first_pending or seen.round not in (ANY_ROUND, query.backlog.round):
                 raise PlanOutdated(f"CQ {seen.name} has new work: plan the expiry again")
-            intact_from = seen.cut + query.reach.max_gap + 1
+            intact_from = seen.cut + query.reach.longest_gap + 1
             left = [one._replace(first=max(one.first, intact_from)) for one in query.upkeep.reopened]
             reopened = tuple(one for one in left if one.first <= one.last)
             changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
@@ -229,7 +232,8 @@ class ContinuousQueries:
     def _with_losses(self, new: Sequence[Loss]) -> "ContinuousQueries":
         if not new:
             return self
-        by_query = groupby(sorted([*self.losses, *new]), key=lambda loss: loss.owner)
+        # Notices have a limit of their own, so that daily restarts do not blur the times of real losses.
+        by_query = groupby(sorted([*self.losses, *new]), key=lambda loss: (loss.owner, loss.cause.is_notice))
         return replace(self, losses=tuple(loss for _, own in by_query for loss in joined_losses(list(own))))
 
     # -- other entries -----------------------------------------------------------------------------------------------

@@ -15,6 +15,8 @@ EVERY_DEVICE = ""
 
 _WITH_REACH = -1
 """In the place of `look_back`, it says that a `Reach` and the real `look_back` follow."""
+_WITH_RISE_GAP = -2
+"""As `_WITH_REACH`, which has no room for `rise_gap`."""
 
 
 class Reach(NamedTuple):
@@ -24,6 +26,21 @@ class Reach(NamedTuple):
     """A value holds for at most so long after its point."""
     line_gap: int = 0
     """A line leads to a point from at most so long before it. It is 0 without lines."""
+    rise_gap: int = 0
+    """An `increase` without 'max_gap' bridges gaps up to this length. It needs `Feature.METER_QUERIES`.
+
+    It is 0 without such a call, and for a query of format 6, which bridges a day.
+    """
+
+    @property
+    def longest_gap(self) -> int:
+        """A point affects results for at most so long after its time."""
+        return max(self.max_gap, self.rise_gap)
+
+    def encode(self) -> bytes:
+        if self.rise_gap:
+            return b"".join(map(i64, (_WITH_RISE_GAP, *self)))
+        return b"".join(map(i64, (_WITH_REACH, self.max_gap, self.line_gap))) if self.max_gap else b""
 
 
 class Reopened(NamedTuple):
@@ -102,7 +119,7 @@ class ContinuousQuery(NamedTuple):
 
     def affected_by(self, span: Span, *, is_source: bool) -> Span:
         """The times of the windows that a change affects. A run finds the earlier windows that a line reaches."""
-        last = min(ALL_TIMES.last, span.last + self.reach.max_gap) if is_source else span.last
+        last = min(ALL_TIMES.last, span.last + self.reach.longest_gap) if is_source else span.last
         return span._replace(first=max(ALL_TIMES.first, span.first - self.look_back), last=last)
 
     def feeds(self, other: "ContinuousQuery") -> bool:
@@ -112,7 +129,7 @@ class ContinuousQuery(NamedTuple):
     def encode(self) -> bytes:
         """The layout of format 4, which lacks `upkeep`. Only a query that has a reach stores it."""
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
-        reach = b"" if self.reach == Reach() else b"".join(map(i64, (_WITH_REACH, *self.reach)))
+        reach = self.reach.encode()
         patterns = i64(self.created) + reach + i64(self.look_back) + each(self.reads, text) + each(self.writes, text)
         return head + patterns + encode_backlog(self.backlog) + text(self.error)
 
@@ -121,9 +138,10 @@ class ContinuousQuery(NamedTuple):
         name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
         time_zone, created, look_back = reader.text(), reader.i64(), reader.i64()
         reach = Reach()
-        if look_back == _WITH_REACH:
-            reach, look_back = Reach(reader.i64(), reader.i64()), reader.i64()
-            if not 0 <= reach.line_gap <= reach.max_gap:
+        if look_back in (_WITH_REACH, _WITH_RISE_GAP):
+            reach = Reach(reader.i64(), reader.i64(), reader.i64() if look_back == _WITH_RISE_GAP else 0)
+            look_back = reader.i64()
+            if not 0 <= reach.line_gap <= reach.max_gap or reach.rise_gap < 0:
                 raise MalformedInput(f"a continuous query with the reach {tuple(reach)}")
         reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
         backlog, error = read_backlog(reader), reader.text()

@@ -44,6 +44,17 @@ class LossCause(IntEnum):
     """A DELETE has matched a series that the centre cannot take."""
     SOURCE_DROPPED = 26
     """DROP DATABASE has ended the pipe."""
+    GAP_TOO_LONG = 40
+    """`increase` has left out the rise across a gap. Like the next ones, it needs `Feature.METER_QUERIES`."""
+    READING_EXPIRED = 41
+    """A rise is unknown, because one of its two readings had expired when the other one came."""
+    RESTART_ASSUMED = 42
+    LEAP_NOT_COUNTED = 43
+
+    @property
+    def is_notice(self) -> bool:
+        """True for what healthy counters do, too. It is listed, but raises no alarm."""
+        return self in (LossCause.RESTART_ASSUMED, LossCause.LEAP_NOT_COUNTED)
 
     @property
     def is_of_format_6(self) -> bool:

@@ -30,7 +30,7 @@ class Answer:
     aligned: bool = True
     on_close: Callable[[], None] | None = None
     warnings: Sequence[str] = ()
-    """What the user should know about the query. It comes with the first page."""
+    """What the user should know about the query. A later page may add to it."""
 
     def close(self) -> None:
         """Free all memory and files, also on other nodes."""

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
+from iotdb_cluster.query.assumptions import Assumptions
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries
@@ -102,6 +103,9 @@ class QueryContext:
         """True once the query has sent or written rows. An overloaded node then delays it, but does not refuse it."""
         self.present: int | None = None
         """The time beyond which no value holds. None stands for the time of day at which the query is planned."""
+        self.rise_gap: int | None = None
+        """The longest gap that `increase` bridges if it has no 'max_gap'. Only continuous queries have such a bound."""
+        self.assumptions = Assumptions()
         self.deadline = Deadline(0)
         self.begin_call()
 

@@ -108,6 +108,8 @@ class Feature(Enum):
 
     WIDENED_SERIES = FORMAT_7, "changes of the type of a series"
 
+    METER_QUERIES = FORMAT_7, "continuous queries with the newer options and reports of increase"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

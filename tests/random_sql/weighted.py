@@ -14,7 +14,7 @@ from tests.random_sql.select import Windows
 from tests.random_sql.steps import Wrong
 from tests.random_sql.weighted_oracle import DAY, FUNCTIONS, Stretch, WeightedCall, agree
 
-GAPS = (1, 3, 10, 25, DAY, 3 * DAY)
+GAPS = (1, 3, 10, 25, None, None, 3 * DAY)
 """No value reaches from the times of a scenario to the present, so the clock does not matter."""
 
 
@@ -58,7 +58,9 @@ class WeightedQuery:
             raise
         found = [row[2:] if self.windows else row[1:] for row in rows]
         expected = [row for each in series for row in self._rows_of(each)]
-        errors = [1e-12 * scale * (1 if call.function.endswith("avg") else call.max_gap) for call in self.calls]
+        errors = [
+            1e-12 * scale * (1 if call.function.endswith(("avg", "increase")) else call.hold) for call in self.calls
+        ]
         pairs = zip(expected, found, strict=False)
         if len(expected) != len(found) or not all(all(map(agree, *pair, [*errors, 0])) for pair in pairs):
             raise Wrong(f"expected {str(expected)[:1500]}\nfound    {str(found)[:1500]}")
@@ -113,6 +115,10 @@ def _call(draw: random.Random, series: Series) -> WeightedCall:
         call = replace(call, is_linear=draw.random() < 0.5)
     if function in ("time_weighted_sum", "time_in_state"):
         call = replace(call, unit=draw.choice((1, 1_000, 3_600_000)))
+    if function == "increase":
+        call = replace(call, may_restart=draw.random() < 0.8)
+    if series.data_type in ("INT32", "DOUBLE") and draw.random() < 0.4:
+        call = replace(call, bad_value=draw.randint(-3, 3))
     if function == "time_in_state":
         states = {"TEXT": ("", "a", "é", "true", "5"), "BOOLEAN": (True, False)}.get(series.data_type, range(-3, 4))
         call = replace(call, state=draw.choice(states))

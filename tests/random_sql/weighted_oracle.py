@@ -29,44 +29,65 @@ class Stretch(NamedTuple):
 
 @dataclass(frozen=True)
 class WeightedCall:
-    """`state` is for `time_in_state`. Options with their default value are not written."""
+    """`state` is for `time_in_state`. Default options are not written. The argument is null at `bad_value`."""
 
     function: str
     measurement: str
-    max_gap: int = DAY
+    max_gap: int | None = None
     is_linear: bool = False
     unit: int = 1_000
     state: Any = None
+    may_restart: bool = True
+    bad_value: int | None = None
+
+    @property
+    def hold(self) -> int:
+        return self.max_gap or DAY
 
     def __str__(self) -> str:
         options = {
             "value": None if self.state is None else str(self.state).replace("'", "''"),
-            "max_gap": None if self.max_gap == DAY else f"{self.max_gap}ms",
+            "max_gap": None if self.max_gap is None else f"{self.max_gap}ms",
             "method": "linear" if self.is_linear else None,
             "unit": None if self.unit == 1_000 else f"{self.unit}ms",
+            "restarts": None if self.may_restart else "false",
         }
+        name = self.measurement
+        argument = name if self.bad_value is None else f"CASE WHEN {name} != {self.bad_value} THEN {name} END"
         written = [f"'{name}'='{text}'" for name, text in options.items() if text is not None]
-        return f"{self.function}({', '.join([self.measurement, *written])})"
+        return f"{self.function}({', '.join([argument, *written])})"
 
     def result(self, points: Sequence[tuple[int, Any]], window: Stretch) -> float | None:
         """The points are sorted by time."""
+        if self.function == "increase":
+            points = [point for point in points if point[1] != self.bad_value]
         low = max(0, bisect_left(points, window.start, key=lambda point: point[0]) - 1)
         high = bisect_right(points, window.end, key=lambda point: point[0])
         amount, held, has_point = 0.0, 0, False
         for at in range(low, high):
             time, value = points[at]
-            following = points[at + 1] if at + 1 < len(points) and points[at + 1][0] - time <= self.max_gap else None
-            start, end = max(time, window.start), min(following[0] if following else time + self.max_gap, window.end)
-            if start < end:
+            following = points[at + 1] if at + 1 < len(points) and points[at + 1][0] - time <= self.hold else None
+            start, end = max(time, window.start), min(following[0] if following else time + self.hold, window.end)
+            if start < end and value != self.bad_value:
                 held += end - start
                 amount += (end - start) * self._mean(points[at], following, start, end)
             if self.function == "increase" and window.first <= time <= window.last:
                 has_point = True
-                if at and time - points[at - 1][0] <= self.max_gap:
-                    amount += value if value < points[at - 1][1] else value - points[at - 1][1]
+                if at and time - points[at - 1][0] <= (self.max_gap or math.inf):
+                    amount += self._rise(points[at - 1][1], value)
         if not (held or has_point):
             return None
         return amount / {"time_weighted_avg": held, "increase": 1}.get(self.function, self.unit)
+
+    def _rise(self, old: float, new: float) -> float:
+        if not self.may_restart:
+            return new - old
+        if 0 <= new < old and old - new > old / 10:
+            return new
+        for negative, other in ((old, new), (new, old)):
+            if negative < 0 and (other > -5 * negative or (other - negative > 100 and other > negative / 100)):
+                return 0
+        return new - old
 
     def _mean(self, point: tuple[int, Any], following: tuple[int, Any] | None, start: int, end: int) -> float:
         time, value = point
@@ -74,7 +95,7 @@ class WeightedCall:
             return 0
         if self.function == "time_in_state":
             return float(value == self.state)
-        if not self.is_linear or following is None:
+        if not self.is_linear or following is None or following[1] == self.bad_value:
             return float(value)
         share = (start + end - 2 * time) / 2 / (following[0] - time)
         return float(value * (1 - share) + following[1] * share)

@@ -38,7 +38,10 @@ class ExpiryHolds:
         self._pipes = state.pipes.readers_of(database)
         self._rules = {query.name: sorted(set(_rules_read_by(query, database))) for query in self._readers}
         self._by_ttl = expiry_in(database, expiry_of(state, time_ns))
-        self._needed = {query.name: self._pending.needed_from(query) for query in self._readers}
+        self._needed = {
+            query.name: max(LEAST_TIME + 1, self._pending.needed_from(query) - self._pending.extra_hold(query))
+            for query in self._readers
+        }
 
     @property
     def is_held(self) -> bool:
@@ -90,12 +93,7 @@ class ExpiryHolds:
         else:
             allowed = self._until_unsent(allowed, self._pipes, knows_changes=knows_changes)
         cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}
-        reached = {query.name: min(GREATEST_TIME, cuts[query.name] + query.reach.max_gap) for query in self._readers}
-        losses = [
-            Loss(name, LossCause.EXPIRED_UNREAD, self._database, needed[name], reached[name])
-            for name, cut in cuts.items()
-            if needed[name] <= cut
-        ]
+        losses = self._losses(cuts, knows_changes=knows_changes)
         waits_for = tuple(self._holders(needed)) if max_wait else ()
         guard = GuardedExpiry(self._database, tuple(sorted(allowed.items())))
         if waits_for:
@@ -108,6 +106,14 @@ class ExpiryHolds:
         """The entry that guards the database. Until then it has followed its time to live, which is recorded."""
         guard = GuardedExpiry(self._database, tuple(sorted(self._by_ttl.items())))
         return ExpiryAllowed(guard, self._state.expiry_basis(self._database))
+
+    def _losses(self, cuts: Mapping[str, int], *, knows_changes: bool) -> Iterator[Loss]:
+        """The end of an extra hold is no loss by itself. A run reports each reading that it misses."""
+        for query in self._readers:
+            needed = self._pending.needed_from(query) if knows_changes else LEAST_TIME + 1
+            if needed <= cuts[query.name]:
+                reached = min(GREATEST_TIME, cuts[query.name] + query.reach.longest_gap)
+                yield Loss(query.name, LossCause.EXPIRED_UNREAD, self._database, needed, reached)
 
     def _pause(self, needed: Mapping[str, int], interval_ms: int) -> WaitPause:
         """The pause of the wait, after this round. No query could read the points while the cluster was down."""

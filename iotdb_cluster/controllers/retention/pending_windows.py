@@ -11,6 +11,8 @@ from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import zone_of
 
+_FAR_BEHIND_S = 86_400
+
 
 def statement_of(query: ContinuousQuery, precision: Precision) -> CreateContinuousQuery:
     return _parsed(query.statement, query.time_zone, query.created, precision)
@@ -51,6 +53,14 @@ class PendingWindows:
     def needed_from(self, query: ContinuousQuery) -> int:
         """The time from which on the query still needs the points of its sources."""
         return first_needed(query, self.schedule_of(query), self._first_window(query, only_due=False))
+
+    def extra_hold(self, query: ContinuousQuery) -> int:
+        """For how long before `needed_from` the query holds the readings that `increase` bridges from.
+
+        It does so only while it is far behind, as with its history. Otherwise a short TTL would never take effect.
+        """
+        extra = query.reach.longest_gap - query.reach.max_gap
+        return extra if extra and self.lag_seconds(query) > _FAR_BEHIND_S else 0
 
     def computed_until(self, query: ContinuousQuery) -> int:
         """The start of the first window that is not computed, or has to be computed again."""

@@ -136,7 +136,7 @@ async function queries({ cluster, signal }) {
     ...notes,
     rows.length ? listing(["Query", "State", "Creator", "Computed until", { number: "Lag" }, "Error"], rows.map(queryRow)) : plain("There are no continuous queries."),
     ...losses.notes,
-    losses.rows.length > 0 && h("h3", {}, "Results that may be missing"),
+    losses.rows.length > 0 && h("h3", {}, "Losses and notices"),
     losses.rows.length > 0 && listing(["Query", "From", "To", "Reason"], losses.rows.map(lossRow)),
   ];
 }

@@ -48,6 +48,9 @@ BATCH_CELLS = 65_536
 _SCAN_COLUMNS = 15
 """A page with more columns has fewer rows than a row group, which would then be decoded for several pages."""
 
+_SEARCH_GROWTH = 8
+"""Behind a skipped point, a search reads one minute. Each further range is so many times as long."""
+
 
 class WeightedCall(NamedTuple):
     series: KnownSeries
@@ -70,13 +73,16 @@ class WeightedAggregator:
         if not all(map(self._sources.is_local, {call.series.group for call in calls})):
             self._sources.node.cluster.state.require(Feature.DEVICE_SCANS)
         cells = Cells(windows, self._within, is_left_open=self._is_left_open)
+        # Calls that differ only in their spelling are computed once.
+        numbers_of_calls: dict[tuple[str, Formula], int] = {}
+        firsts = [numbers_of_calls.setdefault((call.series.path, call.formula), at) for at, call in enumerate(calls)]
         # The series of a device stay together, because they share their rows.
-        waiting = iter(sorted(range(len(calls)), key=lambda number: calls[number].series.path))
+        waiting = iter(sorted(numbers_of_calls.values(), key=lambda number: calls[number].series.path))
         found: dict[int, Column] = {}
         while numbers := list(islice(waiting, max(1, BATCH_CELLS // cells.count))):
             batch = _Batch(self._sources, self._finder, [calls[number] for number in numbers], cells)
-            found.update(zip(numbers, await batch.columns(), strict=True))
-        return [found[number] for number in range(len(calls))]
+            found.update(zip(numbers, await batch.columns(has_end=self._within.has_end), strict=True))
+        return [found[number] for number in firsts]
 
 
 class _Table(NamedTuple):
@@ -91,7 +97,7 @@ _Feed = tuple[ColumnKey, int]
 
 
 class _Batch:
-    """Some calls, whose cells all fit into memory."""
+    """Some distinct calls, whose cells all fit into memory."""
 
     def __init__(self, sources: Sources, finder: RouteFinder, calls: Sequence[WeightedCall], cells: Cells) -> None:
         self._sources = sources
@@ -105,25 +111,35 @@ class _Batch:
             by_formula.setdefault(call.formula, []).append(position)
         self._places = [split_series(call.series.path) for call in calls]
         """The device and the measurement of each call."""
+        context = sources.context
         self._tables = [
-            _Table(HeldValues(formula, len(own), cells, sources.context.precision), np.array(own))
+            _Table(HeldValues(formula, len(own), cells, context.precision, context.rise_gap), np.array(own))
             for formula, own in by_formula.items()
         ]
 
-    async def columns(self) -> list[Column]:
+    async def columns(self, *, has_end: bool) -> list[Column]:
         found: dict[int, Column] = {}
-        for table in self._tables:
-            await self._find_previous(table)
-            if table.values.formula.holding.is_linear:
-                await self._find_next(table)
         for feeds, rows_of_devices in self._similar_devices().items():
             devices, rows = list(rows_of_devices), np.array(list(rows_of_devices.values()))
             left = self._read_local(feeds, devices, rows)
             await self._scan(feeds, [devices[at] for at in left], rows[left])
         for table in self._tables:
+            await self._find_previous(table)
+            if table.values.formula.holding.is_linear:
+                await self._find_next(table)
             with self._naming_series(table):
-                found.update(zip(table.calls.tolist(), table.values.results(), strict=True))
+                found.update(zip(table.calls.tolist(), table.values.results(has_end=has_end), strict=True))
+            self._report(table)
         return [found[position] for position in range(len(self._calls))]
+
+    def _report(self, table: _Table) -> None:
+        context, series = self._sources.context, self._series_of(table)
+        for assumption, row, first, last in table.values.assumptions():
+            context.assumptions.add(assumption, series[row].path, first, last)
+        if table.values.is_counter and context.rise_gap is not None:
+            is_found, times = table.values.previous_times
+            for row in np.flatnonzero(is_found).tolist():
+                context.assumptions.add_base(series[row].path, table.values.formula.argument, int(times[row]))
 
     @contextmanager
     def _naming_series(self, table: _Table) -> Iterator[None]:
@@ -140,15 +156,32 @@ class _Batch:
     # ---- the points next to the range
 
     async def _find_previous(self, table: _Table) -> None:
-        first = max(LEAST_TIME, int(self._cells.edges[0]) - table.values.max_gap)
+        """A counter with a reading in the range needs the one before at any age, if only to report their gap."""
+        held_from = max(LEAST_TIME, int(self._cells.edges[0]) - table.values.max_gap)
+        has_rise = table.values.has_points & table.values.is_counter
+        await self._search_back(table, np.flatnonzero(has_rise), LEAST_TIME)
+        await self._search_back(table, np.flatnonzero(~has_rise), held_from)
+
+    async def _search_back(self, table: _Table, rows: Positions, first: int) -> None:
+        """For some rows, find the last point from `first` on and before the range that their function does not skip."""
         last = self._first - 1
-        if first > last:
-            return
+        length = 60 * self._sources.context.precision.per_second
+        while len(rows) and first <= last:
+            points = await self._add_last_points(table, rows, first, last)
+            rows = table.values.without_previous(np.flatnonzero(points.is_found))
+            if len(rows):
+                start = max(first, int(points.times[rows].max()) - length)
+                await self._add_earlier_points(table, rows, start, last)
+                rows = table.values.without_previous(rows)
+                last = start - 1
+                length *= _SEARCH_GROWTH
+
+    async def _add_last_points(self, table: _Table, wanted: Positions, first: int, last: int) -> LastPoints:
         data_type = stored_as(table.values.formula.series_kind)
         points = LastPoints(_series_table([self._places[position] for position in table.calls.tolist()], data_type))
-        groups = np.array([each.group for each in self._series_of(table)])
+        groups = np.array([each.group for each in self._series_of(table)])[wanted]
         searches = [
-            self._sources.find_last_points(GroupId(group), points, np.flatnonzero(groups == group), first, last)
+            self._sources.find_last_points(GroupId(group), points, wanted[groups == group], first, last)
             for group in np.unique(groups).tolist()
         ]
         await gather(searches)
@@ -157,6 +190,30 @@ class _Batch:
             values = points.values[data_type]
             with self._naming_series(table):
                 table.values.add_neighbours(BEFORE, rows, points.times[rows], values[rows])
+        return points
+
+    async def _add_earlier_points(self, table: _Table, rows: Positions, first: int, last: int) -> None:
+        """Offer all points between two times as the neighbours before the range."""
+        data_type = stored_as(table.values.formula.series_kind)
+        by_name: dict[str, dict[str, int]] = {}
+        for row in rows.tolist():
+            device, name = self._places[table.calls[row]]
+            by_name.setdefault(name, {})[device] = row
+        for name, by_device in by_name.items():
+            row_of_device = np.array(list(by_device.values()))
+            scan = DeviceScan(list(by_device), frozenset({name}), first, last, RowChoice.WITH_VALUES)
+            cursor = DeviceCursor(self._finder, scan)
+            while cursor.has_more:
+                self._sources.context.check()
+                positions, page = await cursor.next_page()
+                check_no_wider(page.columns, (name, data_type))
+                column = page.columns.get((name, data_type))
+                if column is None:
+                    continue
+                filled = slice(None) if column.valid is None else column.valid
+                row_of_point = row_of_device[positions].repeat(page.counts)
+                with self._naming_series(table):
+                    table.values.add_neighbours(BEFORE, row_of_point[filled], page.times[filled], column.values[filled])
 
     async def _find_next(self, table: _Table) -> None:
         first = self._last + 1

@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.columns.frames import ranges
+from iotdb_cluster.columns.frames import Mask, ranges
 from iotdb_cluster.columns.runs import Positions, Runs
 from iotdb_cluster.columns.values import Times
 from iotdb_cluster.query.functions.windows import Groups
@@ -28,6 +28,8 @@ class TimeRange(NamedTuple):
     last: int
     start: int
     end: int
+    has_end: bool = True
+    """False if the statement names no end, so that only the present limits the range."""
 
     @property
     def is_empty(self) -> bool:
@@ -55,6 +57,12 @@ class Cells:
         self.count = len(borders) - 1
         self._begins, self._ends = borders.searchsorted(starts), borders.searchsorted(stops)
         self._windows = windows.count
+
+    def is_in_window(self, times: Times) -> Mask:
+        """False for the points between two windows. All times lie in the cells."""
+        cells = self.firsts.searchsorted(times, "right") - 1
+        found: Mask = self._begins.searchsorted(cells, "right") > self._ends.searchsorted(cells, "right")
+        return found
 
     def by_window(self, amounts: Amounts) -> Amounts:
         """Add up a table with a row for each series and a column for each cell. Windows after the range get 0."""
@@ -85,6 +93,9 @@ class CellRuns:
         self.series, self.cells = filled.repeat(counts)[has_points], numbers[has_points]
         self.begins, self.lasts = starts[has_points], stops[has_points] - 1
         self._steps: dict[int, tuple[Steps, Amounts]] = {}
+
+    def run_of(self, points: Positions) -> Positions:
+        return self.begins.searchsorted(points, "right") - 1
 
     def steps(self, max_gap: int) -> tuple["Steps", Amounts]:
         """The step from each point to the next one, and the time that values hold within each run.

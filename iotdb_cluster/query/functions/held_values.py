@@ -5,25 +5,33 @@ follow at the end, from the first and the last point of each cell. So a value is
 windows, and the results of adjacent windows add up.
 """
 
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import DTypeLike
 
 from iotdb_cluster.columns.frames import Column, Mask
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import TIME, Times, Values, array_of
+from iotdb_cluster.query.assumptions import Assumption
 from iotdb_cluster.query.functions.cells import Amounts, CellRuns, Cells, Steps, time_between
+from iotdb_cluster.query.functions.counter_steps import counter_steps
 from iotdb_cluster.query.functions.evaluation import Batch, Layout
-from iotdb_cluster.query.functions.numbers import differ, subtract
+from iotdb_cluster.query.functions.numbers import differ
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.functions.sql_types import stored_as
 from iotdb_cluster.query.functions.weighted import SERIES, Formula, Weighted
 from iotdb_cluster.query.rows import Rows
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
 BEFORE, AFTER = 0, -1
 """The columns of the points next to the range. The cells lie between them."""
+
+_ANY_GAP = 2**64 - 1
+_NOTABLE_TAIL = 0.1
+"""In a range without an end, the time after the last point deserves a warning if it has more than this share."""
 
 
 class PointRefused(Exception):
@@ -35,123 +43,216 @@ class PointRefused(Exception):
 
 
 class _Points(NamedTuple):
-    """A table of points, with a row for each series. Where `exists` is false, time and value have no meaning."""
+    """A table of points, with a row for each series, or some of them. Where `exists` is false, nothing else counts."""
 
     exists: Mask
     times: Times
     values: Values
+    has_value: Mask
+    """False where the argument is null. Such a point only ends the value before it, and has the number 0."""
+
+    @classmethod
+    def blank(cls, shape: tuple[int, int], dtype: DTypeLike) -> "_Points":
+        return cls(np.zeros(shape, np.bool_), np.zeros(shape, TIME), np.zeros(shape, dtype), np.zeros(shape, np.bool_))
+
+    def take(self, places: slice | Positions | Mask | tuple[Positions | slice, Positions | slice]) -> "_Points":
+        return _Points(self.exists[places], self.times[places], self.values[places], self.has_value[places])
+
+    def put(self, places: tuple[Positions, Positions | int], points: "_Points") -> None:
+        for table, new in zip(self, points, strict=True):
+            table[places] = new
 
     def columns(self, columns: slice) -> "_Points":
-        return _Points(self.exists[:, columns], self.times[:, columns], self.values[:, columns])
+        return self.take((slice(None), columns))
 
     def at(self, columns: Positions) -> "_Points":
         return _Points(*(np.take_along_axis(each, columns, axis=1) for each in self))
 
 
-class HeldValues:
-    """One formula for some series, each with a row. The points of a series must be added in order of time."""
+_RowsOf = Callable[[Positions], Positions]
+"""Gives the rows of some points or steps. Few are ever needed, so no array has the row of each."""
 
-    def __init__(self, formula: Formula, series: int, cells: Cells, precision: Precision) -> None:
+
+class HeldValues:
+    """One formula for some series, each with a row. The points of a series must be added in order of time.
+
+    `rise_gap` is the longest gap that a counter without 'max_gap' bridges. None stands for any.
+    """
+
+    def __init__(self, formula: Formula, series: int, cells: Cells, precision: Precision, rise_gap: int | None) -> None:
         self.formula = formula
         self.max_gap = formula.holding.max_gap(precision)
+        self.is_counter = formula.function is Weighted.INCREASE
+        self._rise_gap = np.uint64(self.max_gap if formula.holding.max_gap_ns else rise_gap or _ANY_GAP)
         self._cells = cells
         self._unit = formula.unit_ns * precision.per_second / 10**9
-        self._is_counter = formula.function is Weighted.INCREASE
         is_whole = stored_as(formula.argument_kind) in (DataType.INT32, DataType.INT64)
-        self._dtype = np.dtype(np.int64 if self._is_counter and is_whole else np.float64)
+        self._dtype = np.dtype(np.int64 if self.is_counter and is_whole else np.float64)
         shape = series, cells.count + 2
-        exists = np.zeros(shape, np.bool_)
-        self._first = _Points(exists, np.zeros(shape, TIME), np.zeros(shape, self._dtype))
-        self._last = _Points(exists, np.zeros(shape, TIME), np.zeros(shape, self._dtype))
+        self._first, self._last = _Points.blank(shape, self._dtype), _Points.blank(shape, self._dtype)
         self._amounts, self._held = np.zeros(shape), np.zeros(shape)
         """The sums of the steps within each cell: of value times time, or of the rises; and of the time."""
+        self._assumed = {kind: (np.full(series, GREATEST_TIME), np.full(series, LEAST_TIME)) for kind in Assumption}
+        """The first and the last time of each row."""
+
+    @property
+    def has_points(self) -> Mask:
+        """True for the rows with a point in the cells."""
+        has_any: Mask = np.logical_or.reduce(self._first.exists[:, 1:-1], axis=1)
+        return has_any
+
+    @property
+    def previous_times(self) -> tuple[Mask, Times]:
+        """For each row: whether it has a point before the range, and the time of that point."""
+        return self._last.exists[:, BEFORE], self._last.times[:, BEFORE]
+
+    def without_previous(self, rows: Positions) -> Positions:
+        return rows.compress(~self._last.exists[rows, BEFORE])
 
     def add(self, rows: Positions, runs: CellRuns, values: Values) -> None:
         """Add points. `rows` has the row of each series of the runs."""
         rows = rows[runs.series]
-        values = self._numbers(runs.times, values, rows, runs.begins)
-        steps, held = runs.steps(self.max_gap)
-        at = rows, runs.cells + 1
-        with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid results
-            self._amounts[at] += runs.sums(self._of_steps(values[:-1], values[1:], steps))
-            self._held[at] += held
-            self._begin_runs(at, runs.times[runs.begins], values[runs.begins])
-        self._last.times[at], self._last.values[at] = runs.times[runs.lasts], values[runs.lasts]
+        points = self._points(runs.times, values, lambda places: rows[runs.run_of(places)])
+        if not self.is_counter or points.has_value.all():
+            self._add_runs(rows, runs, points)
+        elif points.has_value.any():
+            (kept,) = points.has_value.nonzero()
+            kept_runs = CellRuns(self._cells, runs.times[kept], kept.searchsorted(runs.lasts, "right"))
+            self._add_runs(rows[kept_runs.series], kept_runs, points.take(kept))
 
     def add_neighbours(self, side: int, rows: Positions, times: Times, values: Values) -> None:
-        """Add the last point `BEFORE` the range, or the first one `AFTER` it, for some series."""
-        values = self._numbers(times, values, rows, np.arange(len(rows)))
-        for points in (self._first, self._last):
-            points.exists[rows, side], points.times[rows, side], points.values[rows, side] = True, times, values
+        """Add the last point `BEFORE` the range, or the first one `AFTER` it, for some series.
 
-    def results(self) -> list[Column]:
-        """A column for each series, with a row for each window."""
+        A row may have several points in order of time. The last one counts that the function does not skip.
+        """
+        if not len(rows):
+            return
+        points = self._points(times, values, rows.take)
+        (kept,) = (points.has_value if self.is_counter else points.exists).nonzero()
+        kept = kept[np.diff(rows[kept], append=-1) != 0]
+        for table in (self._first, self._last):
+            table.put((rows[kept], side), points.take(kept))
+
+    def results(self, *, has_end: bool) -> list[Column]:
+        """A column for each series, with a row for each window. A range without an end has one window."""
         with np.errstate(over="ignore", invalid="ignore"):
             amounts, held = map(self._cells.by_window, self._of_cells())
             valid = held > 0
-            if self._is_counter:
+            if self.is_counter:
                 # A point at the very end of the range holds for no time, but its rise counts.
                 valid |= self._cells.by_window(self._first.exists[:, 1:-1].astype(np.float64)) > 0
                 if self._dtype == np.int64:
-                    self._check_exact(np.abs(amounts).max(axis=1) >= EXACT_IN_DOUBLE, np.arange(len(amounts)))
+                    self._check_exact(np.flatnonzero(np.abs(amounts).max(axis=1) >= EXACT_IN_DOUBLE))
             else:
                 amounts /= np.where(valid, held, 1) if self.formula.function is Weighted.AVG else self._unit
+                if not has_end:
+                    self._note_long_tails(held[:, 0])
         return list(map(Column, amounts, [None] * len(amounts) if valid.all() else valid))
+
+    def assumptions(self) -> Iterator[tuple[Assumption, int, int, int]]:
+        """What the `results` rest on: each assumption with its row, its first time and its last time."""
+        for assumption, (firsts, lasts) in self._assumed.items():
+            for row in np.flatnonzero(firsts <= lasts).tolist():
+                yield assumption, row, int(firsts[row]), int(lasts[row])
 
     # ---- values
 
-    def _numbers(self, times: Times, values: Values, rows: Positions, begins: Positions) -> Values:
-        """The numbers that the points stand for. The points from each of `begins` on are those of one of `rows`."""
+    def _points(self, times: Times, values: Values, rows_of: _RowsOf) -> _Points:
+        """The points with the numbers that they stand for."""
         formula = self.formula
+        exists = has_value = np.ones(len(times), np.bool_)
         if formula.argument != SERIES:
             layout = Layout([SERIES], {SERIES: formula.series_kind}, formula.rules.nan_is_greatest)
             try:
                 column = Batch(Rows(times, (Column(values),)), layout).column(formula.argument)
             except ExpressionRefused as refusal:
-                raise PointRefused(int(rows[0]), refusal.message.replace(SERIES.path, "...")) from None
-            if column.valid is not None and not column.valid.all():
-                at = int(column.valid.argmin())
-                raise PointRefused(
-                    int(rows[begins.searchsorted(at, "right") - 1]),
-                    f"the argument is null at the time {times[at]}, so no value holds. Give it one, as with ELSE 0",
-                )
+                (row,) = rows_of(np.arange(1))
+                raise PointRefused(int(row), refusal.message.replace(SERIES.path, "...")) from None
             values = column.values
+            has_value = exists if column.valid is None else column.valid
         if formula.state is not None:
             values = ~differ(values, array_of([formula.state], stored_as(formula.argument_kind)))
-        elif values.dtype == np.int64 and not self._is_counter:
+        elif values.dtype == np.int64 and not self.is_counter:
             is_large = (values > EXACT_IN_DOUBLE) | (values < -EXACT_IN_DOUBLE)
-            self._check_exact(np.logical_or.reduceat(is_large, begins), rows)
-        return values.astype(self._dtype, copy=False)
+            self._check_exact(rows_of(np.flatnonzero(is_large & has_value)))
+        if has_value is not exists:
+            values = np.where(has_value, values, 0)
+        return _Points(exists, times, values.astype(self._dtype, copy=False), has_value)
 
-    def _check_exact(self, is_rounded: Mask, rows: Positions) -> None:
-        if is_rounded.any() and not self.formula.may_round:
+    def _check_exact(self, rounded_rows: Positions) -> None:
+        if len(rounded_rows) and not self.formula.may_round:
             raise PointRefused(
-                int(rows[is_rounded.argmax()]),
+                int(rounded_rows[0]),
                 "the result is DOUBLE, which may round integers beyond 2^53. "
                 "Write CAST(... AS DOUBLE) around the argument to accept that",
             )
 
+    # ---- assumptions
+
+    def _note(self, assumption: Assumption, rows: Positions, times: Times) -> None:
+        counts = self._cells.is_in_window(times)
+        firsts, lasts = self._assumed[assumption]
+        np.minimum.at(firsts, rows[counts], times[counts])
+        np.maximum.at(lasts, rows[counts], times[counts])
+
+    def _note_long_tails(self, held: Amounts) -> None:
+        """A sensor that still reports has a short tail, and needs no warning."""
+        (rows,) = self._last.has_value[:, -2].nonzero()
+        times = self._last.times[rows, -2]
+        tails = Steps.between(times, self._cells.edges[-1:], self.max_gap)
+        is_long = ~tails.is_close | (tails.held > _NOTABLE_TAIL * held[rows])
+        self._note(Assumption.OPEN_END, rows[is_long], times[is_long])
+
     # ---- steps within a cell
 
-    def _of_steps(self, earlier: Values, later: Values, steps: Steps) -> Amounts:
-        """The amount of each whole step from one value to the next."""
-        if self._is_counter:
-            return np.where(steps.is_close, np.where(later < earlier, later, subtract(later, earlier)), 0.0)
+    def _add_runs(self, rows: Positions, runs: CellRuns, points: _Points) -> None:
+        steps, held = runs.steps(self.max_gap)
+        earlier, later = points.take(slice(-1)), points.take(slice(1, None))
+        if not earlier.has_value.all():
+            held = runs.sums(steps.held * earlier.has_value)
+        # No step leads from one run to the next, which may be of another series.
+        earlier = earlier._replace(exists=earlier.exists.copy())
+        earlier.exists[runs.lasts[:-1]] = False
+        at = rows, runs.cells + 1
+        with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid results
+            amounts = self._of_steps(earlier, later, steps, lambda places: rows[runs.run_of(places)])
+            self._amounts[at] += runs.sums(amounts)
+            self._held[at] += held
+            self._begin_runs(at, points.take(runs.begins))
+        self._last.put(at, points.take(runs.lasts))
+
+    def _of_steps(self, earlier: _Points, later: _Points, steps: Steps, rows_of: _RowsOf) -> Amounts:
+        """The amount of each whole step from one point to the next."""
+        if self.is_counter:
+            return self._rises(earlier, later, rows_of)
+        values = earlier.values
         if self.formula.holding.is_linear:
-            earlier = np.where(steps.is_close, earlier / 2 + later / 2, earlier)
-        amounts: Amounts = earlier * steps.held
+            is_line = steps.is_close & earlier.has_value & later.has_value
+            values = np.where(is_line, values / 2 + later.values / 2, values)
+        amounts: Amounts = values * steps.held
         return amounts
 
-    def _begin_runs(self, at: tuple[Positions, Positions], times: Times, values: Values) -> None:
+    def _rises(self, earlier: _Points, later: _Points, rows_of: _RowsOf) -> Amounts:
+        is_bridged = earlier.exists & (time_between(earlier.times, later.times) <= self._rise_gap)
+        steps = counter_steps(earlier.values, later.values, is_bridged, may_restart=self.formula.holding.may_restart)
+        for assumption, candidates in steps.assumed.items():
+            if len(places := candidates[earlier.exists[candidates]]):
+                self._note(assumption, rows_of(places), later.times[places])
+        if self._dtype == np.int64:
+            # A rounded fall may cancel a rounded rise. The size of their sum would not show that.
+            self._check_exact(rows_of(np.flatnonzero(steps.rises <= -EXACT_IN_DOUBLE)))
+        return steps.rises
+
+    def _begin_runs(self, at: tuple[Positions, Positions], points: _Points) -> None:
         """Take the first points of new runs. If a cell has points already, one more step leads from these."""
         is_known = self._first.exists[at]
         known, new = (at[0][is_known], at[1][is_known]), (at[0][~is_known], at[1][~is_known])
         if is_known.any():
-            steps = Steps.between(self._last.times[known], times[is_known], self.max_gap)
-            self._amounts[known] += self._of_steps(self._last.values[known], values[is_known], steps)
-            self._held[known] += steps.held
-        self._first.exists[new] = True
-        self._first.times[new], self._first.values[new] = times[~is_known], values[~is_known]
+            earlier, later = self._last.take(known), points.take(is_known)
+            steps = Steps.between(earlier.times, later.times, self.max_gap)
+            self._amounts[known] += self._of_steps(earlier, later, steps, known[0].take)
+            self._held[known] += steps.held * earlier.has_value
+        self._first.put(new, points.take(~is_known))
 
     # ---- steps across edges
 
@@ -165,22 +266,22 @@ class HeldValues:
         head_end = np.where(first.exists, first.times, edges[1:])
         head, head_time = self._of_parts(previous, upcoming.columns(cells), edges[:-1], head_end)
         tail, tail_time = self._of_parts(last, upcoming.columns(slice(2, None)), last.times, edges[1:])
-        if self._is_counter:
-            steps = Steps.between(previous.times, first.times, self.max_gap)
-            head = np.where(previous.exists & first.exists, self._of_steps(previous.values, first.values, steps), 0.0)
-            tail = np.zeros_like(head)
+        if self.is_counter:
+            head, tail = np.zeros_like(head), np.zeros_like(tail)
+            rows, _ = first.exists.nonzero()
+            head[first.exists] = self._rises(previous.take(first.exists), first.take(first.exists), rows.take)
         return head + self._amounts[:, cells] + tail, head_time + self._held[:, cells] + tail_time
 
     def _of_parts(self, point: _Points, following: _Points, start: Times, end: Times) -> tuple[Amounts, Amounts]:
         """The amount and the time of the steps after some points, as far as they lie between two times."""
         limit = np.uint64(self.max_gap)
         since, until = (np.minimum(time_between(point.times, time), limit) for time in (start, end))
-        held = np.where(point.exists, until - since, 0).astype(np.float64)
+        held = np.where(point.has_value, until - since, 0).astype(np.float64)
         values = point.values
         if self.formula.holding.is_linear:
             length = time_between(point.times, following.times)
             share = (since + held / 2) / np.maximum(length, 1)
-            is_line = following.exists & (length <= limit) & (values != following.values)
+            is_line = following.has_value & (length <= limit) & (values != following.values)
             values = np.where(is_line, values * (1 - share) + following.values * share, values)
         # NaN and infinity must not reach a cell in which they hold for no time.
         return np.where(held > 0, values * held, 0.0), held

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from iotdb_cluster.columns.values import CONVERTERS, Value
 from iotdb_cluster.query.functions.constants import date_number
 from iotdb_cluster.query.functions.evaluation import needs_all_rows
-from iotdb_cluster.query.functions.options import ExpressionRefused, check_options, choice, option
+from iotdb_cluster.query.functions.options import ExpressionRefused, check_options, choice, flag, option
 from iotdb_cluster.query.functions.sql_types import NUMBERS, SqlType, kind_of, stored_as
 from iotdb_cluster.sql.expressions import Call, Expression, Path, parts_of, paths_in, text_of
 from iotdb_cluster.sql.rules import Rules
@@ -33,11 +33,14 @@ WEIGHTED = frozenset(Weighted)
 SERIES = Path("root.the.series")
 """Stands for the series in the argument of a `Formula`."""
 
+DEFAULT_GAP_NS = UNITS_NS["d"]
+"""A value holds for so long if the call has no 'max_gap'."""
+
 _OPTIONS = {
     Weighted.AVG: ("max_gap", "method"),
     Weighted.SUM: ("max_gap", "method", "unit"),
     Weighted.TIME_IN_STATE: ("value", "max_gap", "unit"),
-    Weighted.INCREASE: ("max_gap",),
+    Weighted.INCREASE: ("max_gap", "restarts"),
 }
 _DURATION = re.compile(f"([0-9]+({'|'.join(UNITS_NS)}))+", re.IGNORECASE | re.ASCII)
 
@@ -45,12 +48,15 @@ _DURATION = re.compile(f"([0-9]+({'|'.join(UNITS_NS)}))+", re.IGNORECASE | re.AS
 class Holding(NamedTuple):
     """How the value of a series goes on after a point."""
 
-    max_gap_ns: int
+    max_gap_ns: int | None
+    """None if the call has no such option."""
     is_linear: bool
+    may_restart: bool
+    """False for a counter whose steps all count as they are."""
 
     def max_gap(self, precision: Precision) -> int:
         """In the unit of times. Raises 401 if it is no whole number there."""
-        gap, rest = divmod(self.max_gap_ns, UNITS_NS[precision])
+        gap, rest = divmod(self.max_gap_ns or DEFAULT_GAP_NS, UNITS_NS[precision])
         if rest:
             raise ExpressionRefused(
                 f"'max_gap' is {self.max_gap_ns}ns, but times count in {precision}: give whole {precision}"
@@ -87,7 +93,7 @@ def holding_of(call: Call) -> Holding:
     """Raises 401 for invalid options."""
     check_options(call, _OPTIONS[Weighted(call.name)])
     is_linear = choice(call, "method", ("previous", "linear"), "previous") == "linear"
-    return Holding(_duration_ns(call, "max_gap", UNITS_NS["d"]), is_linear)
+    return Holding(_duration_ns(call, "max_gap", 0) or None, is_linear, flag(call, "restarts", default=True))
 
 
 def formula_of(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Formula:
@@ -104,7 +110,7 @@ def formula_of(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) ->
             f"{text_of(call)[:200]}: the argument depends on other points, also on those before the range of the "
             "query. Store it with SELECT INTO, and aggregate that series"
         )
-    anonymous = Call(call.name, (_without_path(argument),), call.options, call.written)
+    anonymous = Call(call.name, (with_path(argument, SERIES),), call.options, call.written)
     kind = kind_of(argument, kinds)
     try:
         return _formula(anonymous, kinds[Path(paths[0])], DataType.DOUBLE if kind is None else kind, rules)
@@ -123,10 +129,11 @@ def _formula(call: Call, series_kind: SqlType, kind: SqlType, rules: Rules) -> F
     return Formula(function, call.arguments[0], series_kind, kind, holding, unit_ns, state, rules)
 
 
-def _without_path(expression: Expression) -> Expression:
+def with_path(expression: Expression, path: Path) -> Expression:
+    """An expression of one series, for another series."""
     if isinstance(expression, Call):
-        return replace(expression, arguments=tuple(map(_without_path, expression.arguments)))
-    return SERIES if isinstance(expression, Path) else expression
+        return replace(expression, arguments=tuple(with_path(argument, path) for argument in expression.arguments))
+    return path if isinstance(expression, Path) else expression
 
 
 def _duration_ns(call: Call, name: str, default: int) -> int:

@@ -34,8 +34,9 @@ def check_clauses(query: Query) -> None:
     if paths_in(query.where):
         raise ExpressionRefused(
             f"{name} does not go with a condition on values: the value before a point that WHERE leaves out would seem "
-            "to hold on. Put the condition into the argument, as in time_in_state(s > 5, 'value'='true') or "
-            "time_weighted_sum(CASE WHEN s > 5 THEN s ELSE 0 END)"
+            "to hold on. Put the condition into the argument, as in time_in_state(s > 5, 'value'='true'). A CASE "
+            "without ELSE leaves out bad readings: time_weighted_avg(CASE WHEN s != -9999 THEN s END), or for a meter "
+            "that never restarts, increase(CASE WHEN s > 0 THEN s END)"
         )
     if query.levels or query.tags:
         raise ExpressionRefused(
@@ -50,7 +51,7 @@ def check_clauses(query: Query) -> None:
         )
 
 
-def range_of(scope: Scope, times: Predicate | None) -> TimeRange:
+def range_of(scope: Scope, times: Predicate | None, *, has_windows: bool) -> TimeRange:
     """The range that WHERE describes. Raises 401 if it is none."""
     pushed, residual = scope.pushed
     if residual is not None:
@@ -62,7 +63,7 @@ def range_of(scope: Scope, times: Predicate | None) -> TimeRange:
             first, start = max(first, time + (op is CompareOp.GT)), max(start, time)
         if op in (CompareOp.LT, CompareOp.LTEQ, CompareOp.EQ):
             last, end = min(last, time - (op is CompareOp.LT)), min(end, time)
-    return TimeRange(first, last, start, end)
+    return TimeRange(first, last, start, end, has_end=has_windows or end != GREATEST_TIME)
 
 
 def _comparisons(condition: Predicate | None) -> Iterator[tuple[CompareOp, int]]:

@@ -6,22 +6,28 @@ docs/internals/retention.md, "Values that hold", has the rules.
 from collections.abc import Iterable, Mapping, Sequence
 
 from iotdb_cluster.metagroup.continuous_query import Reach
-from iotdb_cluster.query.functions.weighted import holding_of
+from iotdb_cluster.query.functions.weighted import Weighted, holding_of
 from iotdb_cluster.query.plan.weighted_clauses import calls_of
 from iotdb_cluster.query.selection import KnownSeries
 from iotdb_cluster.requests.continuous.reads import WindowReader
 from iotdb_cluster.requests.continuous.results import Expiry
 from iotdb_cluster.requests.into.targets import Copy
+from iotdb_cluster.sql.times import UNITS_NS
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+
+RISE_GAP_NS = 45 * UNITS_NS["d"]
+"""It covers a monthly reading that is two weeks late. One late point has so much time computed again."""
 
 
 def reach_of(query: Query, precision: Precision) -> Reach:
     """Raises 401 for invalid options."""
     holdings = [holding_of(call) for call in calls_of(query)]
+    has_open_gap = any(call.name == Weighted.INCREASE and not holding_of(call).max_gap_ns for call in calls_of(query))
     return Reach(
         max_gap=max((each.max_gap(precision) for each in holdings), default=0),
         line_gap=max((each.max_gap(precision) for each in holdings if each.is_linear), default=0),
+        rise_gap=precision.from_ns(RISE_GAP_NS) if has_open_gap else 0,
     )
 
 

@@ -7,9 +7,10 @@ import numpy as np
 
 from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.columns.values import Times
+from iotdb_cluster.query.aggregate.weighted import WeightedCall
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.sql_types import SqlType
-from iotdb_cluster.query.functions.weighted import Weighted
+from iotdb_cluster.query.functions.weighted import Formula, Weighted, with_path
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.query.plan.planner import QueryPlanner
@@ -29,6 +30,7 @@ from iotdb_cluster.types.patterns import ANY_NODES, BELOW
 class WindowReader:
     def __init__(self, node: NodeParts, context: QueryContext, statement: CreateContinuousQuery) -> None:
         self._context = context
+        self.assumptions = context.assumptions
         self._planner = QueryPlanner(node, context, RULES)
         self._statements = StatementCache()
         """The parts of a run would displace the statements of clients from the cache of the node."""
@@ -98,6 +100,20 @@ class WindowReader:
         self, series: Sequence[KnownSeries], end: int | None = None, start: int | None = None
     ) -> dict[str, int]:
         return await self._times("max_time", series, start, end)
+
+    async def first_readings(self, calls: Sequence[WeightedCall], start: int, end: int) -> list[int | None]:
+        """As `first_times`, for the points at which the argument of each call is not null."""
+        similar: dict[tuple[Formula, str], dict[str, KnownSeries]] = {}
+        for series, formula in calls if start < end else ():
+            name = WILDCARD if isinstance(formula.argument, Path) else split_series(series.path)[1]
+            similar.setdefault((formula, name), {})[series.path] = series
+        times: dict[tuple[Formula, str], int] = {}
+        for (formula, name), by_path in similar.items():
+            item = Item(Call("min_time", (with_path(formula.argument, Path(name)),), written="min_time"))
+            query = _between(Query((item,), (ROOT + BELOW,), by_device=True), start, end)
+            for path, points in (await self._read(query, list(by_path.values()), None)).items():
+                times[formula, path] = int(points.values[0])
+        return [times.get((formula, series.path)) for series, formula in calls]
 
     async def _times(
         self, function: str, series: Sequence[KnownSeries], start: int | None, end: int | None

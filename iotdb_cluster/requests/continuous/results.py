@@ -170,8 +170,8 @@ class ResultRules:
         is_cut = frozen >= self.first_cut_window(expired)
         is_unexpected = ~is_cut & ~_has(unchanged, frozen) & target.expiry.is_exact
         has_new_points = _has(target.with_points, frozen) & (self.is_late(frozen) | is_unexpected)
-        # The spans reach beyond the deleted times by `max_gap`.
-        of_kept_points = [span for span in deletes if span.last - self._query.reach.max_gap > expired]
+        # The spans reach beyond the deleted times by the longest gap.
+        of_kept_points = [span for span in deletes if span.last - self._query.reach.longest_gap > expired]
         has_deletes = is_cut & _within(frozen, self._in_windows(of_kept_points))
         return frozen[has_new_points | has_deletes]
 

@@ -56,6 +56,7 @@ class ContinuousQueryRun:
         # The windows have ended by the agreed time. A clock that is behind must not cut their last values short.
         context.present = GREATEST_TIME
         self._context = context
+        context.rise_gap = query.reach.rise_gap or node.precision.per_day
         self._reader = WindowReader(node, context, self._statement)
         self._writes = Writes(
             node.context, node.cluster, node.group_client.guarded(partial(check_current, node, query))

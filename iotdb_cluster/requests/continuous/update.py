@@ -17,6 +17,7 @@ from iotdb_cluster.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.selection import KnownSeries
+from iotdb_cluster.requests.continuous.counters import RunCounters
 from iotdb_cluster.requests.continuous.expiry import RunExpiry
 from iotdb_cluster.requests.continuous.reach import Neighbours
 from iotdb_cluster.requests.continuous.reads import WindowReader, points_by_target
@@ -27,6 +28,7 @@ from iotdb_cluster.requests.into.targets import Copy
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import LEAST_TIME
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
@@ -63,6 +65,7 @@ class WindowUpdate:
         self._rules = ResultRules(query, statement, self._end)
         self._expiry = RunExpiry(node, query, self._start)
         self._neighbours = Neighbours(reader, query.reach, targets.known)
+        self._counters = RunCounters(query, statement, reader, self._rules, targets.known, windows)
         self._lost: dict[str, tuple[int, int]] = {}
         """The first and the last lost window, by source."""
         self._frozen_devices: set[str] = set()
@@ -79,6 +82,7 @@ class WindowUpdate:
             return self._targets.divide(part, self._windows, refusal)
         pages = [pieces_of(page.where(page.times < self._end), part.copies) for page in rows]
         targets = await self._read_targets(part.copies, points_by_target(pages))
+        targets = await self._counters.with_cuts(part.bound, targets)
         decisions = {target.copy.path: self._rules.decide(target) for target in targets}
         for target in targets:
             self._note(target.copy, decisions[target.copy.path])
@@ -94,6 +98,8 @@ class WindowUpdate:
     async def notes(self, copies: Sequence[Copy], skipped_from: int) -> RunNotes:
         """After all parts. The run has skipped the empty windows from `skipped_from` to its first one."""
         losses = [*await self._losses_of_left_out(), *await self._losses_by_deletes(copies, skipped_from)]
+        if supports(self._node.cluster.state.format, Feature.METER_QUERIES):
+            losses += self._counters.losses()
         if self._lost:
             first, last = min(first for first, _ in self._lost.values()), max(last for _, last in self._lost.values())
             first = min(first, first_changed(self._query, self._schedule, self._schedule.window_at(first)))

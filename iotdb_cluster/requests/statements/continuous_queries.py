@@ -26,6 +26,7 @@ from iotdb_cluster.query.functions.options import ExpressionRefused
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.binder import Binder, StatementCache
 from iotdb_cluster.query.plan.scope_binder import has_aggregate
+from iotdb_cluster.query.plan.weighted_clauses import calls_of
 from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.continuous.parts import RULES, check_items, patterns_of
 from iotdb_cluster.requests.continuous.reach import reach_of
@@ -63,6 +64,11 @@ DEVICE_PATTERNS_MAX = 256
 
 _ATTEMPTS = 5
 """A new query is checked so often if others are created or dropped at the same time."""
+
+_SHORT_RISE_GAP = (
+    "increase leaves out the rise across a gap of more than a day, because a node still runs an earlier release. "
+    "Give it a 'max_gap', or create the query again after the upgrade"
+)
 
 _TEXT_COLUMNS = "CQId", "Query", "State", "ComputedUntil", "LastError", "Creator", "WaitingExpiry"
 _COLUMNS = (*((name, DataType.TEXT) for name in _TEXT_COLUMNS), ("Losses", DataType.INT32))
@@ -113,6 +119,13 @@ class ContinuousQueryChanges:
         created = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
         query = self._new(statement, created)
         check_size(query)
+        state = node.cluster.ready_state()
+        if any(call.option("restarts") for call in calls_of(statement.query)):
+            state.require(Feature.METER_QUERIES)
+        warnings = []
+        if query.reach.rise_gap and not supports(state.format, Feature.METER_QUERIES):
+            query = query._replace(reach=query.reach._replace(rise_gap=0))
+            warnings.append(_SHORT_RISE_GAP)
         targets = await ContinuousQueryRun(node, query).targets()
         has_targets = any(part.copies for part in await targets.bind(range(1)))
         for error in targets.left_out.values():
@@ -127,7 +140,8 @@ class ContinuousQueryChanges:
         deadline = node.context.write_deadline()
         await add_query(node, query, deadline)
         await node.cluster.catch_up(deadline)
-        return [targets.describe_left_out(), *short_ttl_warnings(node, node.cluster.state.databases, query.name)]
+        warnings += short_ttl_warnings(node, node.cluster.state.databases, query.name)
+        return [targets.describe_left_out(), *warnings]
 
     def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
         """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""
@@ -163,6 +177,8 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
         state = node.cluster.ready_state()
         if query.reach.max_gap:
             state.require(Feature.WEIGHTED_QUERIES)
+        if query.reach.rise_gap:
+            state.require(Feature.METER_QUERIES)
         state.continuous_queries.check_new(query)
         step: ContinuousQueryStep = RulesAdded((query,))
         if supports(state.format, Feature.QUERY_UPKEEP):

@@ -134,7 +134,8 @@ class Statements:
             if differences:
                 answer = replace(answer, warnings=dialect_warnings(differences))
             query.answer = answer
-            return query.id, answer, await query.page(fetch_size or 0, self._node.page_max_bytes)
+            first_page = await query.page(fetch_size or 0, self._node.page_max_bytes)
+            return query.id, _with_assumptions(answer, context, session), first_page
 
         async def begin_read() -> tuple[int, Answer, Sequence[Rows]]:
             try:
@@ -176,7 +177,7 @@ class Statements:
             raise
         if not any(len(rows) for rows in pages):
             self.queries.end(query, "it came to its end")
-        return answer, pages
+        return _with_assumptions(answer, query.context, session), pages
 
     async def _answer(
         self, statement: sql.Statement, context: QueryContext, session: Session, differences: list[str]
@@ -283,3 +284,11 @@ class Statements:
         for number, outcome in zip(inserts, await self.change(session).insert(statements), strict=True):
             result.outcomes[number] = outcome
         inserts.clear()
+
+
+def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:
+    """The answer with warnings about what the rows so far have assumed."""
+    if not context.assumptions.times:
+        return answer
+    assumed = context.assumptions.warnings(session.rules, context.zone, context.precision)
+    return replace(answer, warnings=[*answer.warnings, *assumed])

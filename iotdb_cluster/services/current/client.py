@@ -11,6 +11,7 @@ from itertools import zip_longest
 from typing import Any
 
 from iotdb_cluster.errors import MalformedInput, RequestError, Unsupported
+from iotdb_cluster.query.answer import Answer
 from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.replication.waiting import Outcome
 from iotdb_cluster.requests.clients import Clients
@@ -263,8 +264,11 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
         )
         has_more, as_blocks = not self._end_finished(session, query_id), self._as_blocks
         return first_reply(
-            self._success, query_id, answer, pages[0], self._dialect, has_more=has_more, as_blocks=as_blocks
+            self._status_of(answer), query_id, answer, pages[0], self._dialect, has_more=has_more, as_blocks=as_blocks
         )
+
+    def _status_of(self, answer: Answer) -> structs.TSStatus:
+        return self._success_with(answer.warnings) if answer.warnings else self._success
 
     def _page_rows(self, fetch_size: int | None) -> int:
         # Python's DB-API sends its timeout, 0, as the fetch size.
@@ -280,7 +284,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
         """The next page of a query. A page without rows ends the query."""
         answer, pages = await self._statements.next_page(session, request.queryId, self._page_rows(request.fetchSize))
         has_more = len(pages[0]) > 0 and not self._end_finished(session, request.queryId)
-        return next_reply(self._success, answer, pages[0], has_more=has_more, as_blocks=self._as_blocks)
+        return next_reply(self._status_of(answer), answer, pages[0], has_more=has_more, as_blocks=self._as_blocks)
 
     def close_operation(self, request: structs.TSCloseOperationReq, session: Session) -> structs.TSStatus:
         """End a query, or all queries of a statement if no query is named. Unknown ids are ignored."""

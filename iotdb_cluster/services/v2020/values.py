@@ -44,8 +44,9 @@ def first_reply(query_id: int, answer: Answer, pages: Sequence[Rows]) -> structs
 def next_reply(answer: Answer, pages: Sequence[Rows]) -> structs.TSFetchResultsResp:
     aligned, apart = _data_sets(answer, pages)
     has_rows = any(len(rows) for rows in pages)
+    message = warning_text(answer.warnings) or f"FetchResult successfully. Has more result: {str(has_rows).lower()}"
     return structs.TSFetchResultsResp(
-        status=status(message=f"FetchResult successfully. Has more result: {str(has_rows).lower()}"),
+        status=status(message=message),
         hasResultSet=has_rows,
         isAlign=answer.aligned,
         queryDataSet=aligned,

@@ -12,9 +12,9 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.query.aggregate import weighted
 from iotdb_cluster.query.scan import devices as device_scans
 from tests.nodes.asking import rows
+from tests.nodes.queries.sensor import HOUR, MINUTE, SECOND, Sensor
 from tests.random_sql.weighted_oracle import Stretch, WeightedCall, agree
 
-SECOND, MINUTE, HOUR, DAY = 1_000, 60_000, 3_600_000, 86_400_000
 LINEAR = "'method'='linear'"
 
 
@@ -22,22 +22,6 @@ LINEAR = "'method'='linear'"
 def db(node):
     with Session([node.client_address], time_zone="Europe/Berlin", dialect="current") as session:
         yield session
-
-
-class Sensor:
-    """A device with the series `s`."""
-
-    def __init__(self, session, path):
-        self.session, self.path = session, path
-
-    def reports(self, points, data_type="DOUBLE"):
-        self.session.insert_tablet(self.path, ["s"], [data_type], list(points), [list(points.values())])
-
-    def ask(self, call, clauses=""):
-        return [row[-1] for row in rows(self.session, f"SELECT {call} FROM {self.path} {clauses}")]
-
-    def hourly(self, call, hours):
-        return self.ask(call, f"GROUP BY ([0, {hours * HOUR}), 1h)")
 
 
 @pytest.fixture
@@ -124,7 +108,7 @@ def test_they_go_with_other_aggregates_and_clauses(db, sensor, database):
         ("count(s)", "GROUP BY COUNT(s, 2) HAVING increase(s) > 0", "needs windows of time"),
         ("time_weighted_sum(s * t)", "", "has 2 series, but needs one"),
         ("time_weighted_sum(diff(s))", "", "depends on other points"),
-        ("time_weighted_sum(CASE WHEN s > 1 THEN s END)", "", "null at the time 0"),
+        ("increase(s, 'restarts'='never')", "", "true or false"),
         ("time_weighted_avg(t)", "", "needs numbers, not TEXT"),
         ("time_weighted_avg(s, 'unit'='1h')", "", "has no option 'unit'"),
         (f"increase(s, {LINEAR})", "", "has no option 'method'"),
@@ -183,7 +167,7 @@ def test_nan_neither_hides_a_reset_nor_reaches_other_windows(sensor):
 def test_the_ends_of_time_do_not_overflow(sensor):
     sensor.reports({-(2**63): 1, 0: 5})
     assert [6] == sensor.ask(f"time_weighted_sum(s, {LINEAR}, 'unit'='1d')")
-    assert [0] == sensor.ask("increase(s)")
+    assert [4] == sensor.ask("increase(s)")
 
 
 # -- properties
@@ -194,9 +178,11 @@ CALLS = (
     WeightedCall("time_weighted_sum", "*", 40, is_linear=True, unit=1),
     WeightedCall("time_in_state", "*", 25, unit=1, state=3),
     WeightedCall("increase", "*", 30),
+    WeightedCall("increase", "a", bad_value=0),
+    WeightedCall("time_weighted_sum", "a", 40, is_linear=True, unit=1, bad_value=0),
     WeightedCall("time_weighted_avg", "*", 40, is_linear=True),
 )
-ADDITIVE = CALLS[:4]
+ADDITIVE = CALLS[:-1]
 
 
 @pytest.fixture(scope="module")
@@ -215,7 +201,7 @@ def fleet(sessions):
         for number in range(20):
             for time in random.sample(range(-50, END + 50), 1 + number):
                 names = ["a", "b"] if number % 2 else [random.choice("ab")]
-                values = [float(random.randint(0, 5)) for _ in names]
+                values = [float(random.choice((-200, -1, 0, 0, 0, 3, 19, 20))) for _ in names]
                 written.append((f"root.weighted.d{number:02}", time, names, values))
                 for name, value in zip(names, values, strict=True):
                     points.setdefault(f"{written[-1][0]}.{name}", {})[time] = value
@@ -231,10 +217,19 @@ def fleet(sessions):
 
 def results(session, call, clauses):
     """The results of all windows, by series."""
+    if call.measurement != "*":
+        by_series = {}
+        for *_, device, value in rows(session, f"SELECT {call} FROM root.weighted.* {clauses} ALIGN BY DEVICE"):
+            by_series.setdefault(f"{device}.{call.measurement}", []).append(value)
+        return by_series
     with session.query(f"SELECT {call} FROM root.weighted.* {clauses}") as result:
         names, found = list(result.columns), list(result)
     paths = [name.partition("(")[2].partition(",")[0] for name in names if "(" in name]
     return {path: [row[at] for row in found] for at, path in enumerate(paths, -len(paths))}
+
+
+def read_by(call, fleet):
+    return {path: points for path, points in fleet.items() if call.measurement in ("*", path[-1])}
 
 
 @pytest.fixture(params=["large pages", "small pages"])
@@ -256,7 +251,7 @@ def test_the_results_of_adjacent_windows_add_up_to_that_of_the_whole_range(sessi
         for path, parts in results(random.choice(sessions), call, windows).items():
             known = [part for part in parts if part is not None]
             assert agree(whole[path][0], sum(known) if known else None), (str(call), path, windows)
-        assert fleet.keys() == whole.keys()
+        assert read_by(call, fleet).keys() == whole.keys()
 
 
 @pytest.mark.slow
@@ -267,6 +262,6 @@ def test_any_windows_at_any_node_agree_with_the_oracle(sessions, fleet, pages, s
         start, length, step = random.randrange(-80, 200), random.randint(1, 90), random.randint(20, 60)
         windows = [Stretch.half_open(at, min(at + length, END)) for at in range(start, END, step)]
         found = results(random.choice(sessions), call, f"GROUP BY ([{start}, {END}), {length}ms, {step}ms)")
-        for path, points in fleet.items():
+        for path, points in read_by(call, fleet).items():
             expected = [call.result(points, window) for window in windows]
             assert pytest.approx(expected) == found[path], (str(call), path, start, length, step)

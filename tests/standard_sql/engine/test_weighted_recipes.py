@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from tests.project.pages import PROJECT, ZONE, blocks_in
+from tests.random_sql.weighted_oracle import Stretch, WeightedCall
 
 PAGE = PROJECT / "docs" / "standard-sql-recipes.md"
 MINUTE, DAY = 60_000, 86_400_000
@@ -48,3 +49,13 @@ def test_each_recipe_agrees_with_its_function(database, times):
         found = {time: float(value) for time, label, value in rows if value and label != "idle" and START <= time < END}
         assert expected, heading
         assert pytest.approx(expected) == found, heading
+
+
+def test_the_recipe_for_counters_agrees_with_the_oracle_at_each_kind_of_step(database):
+    readings = [100, 170, 160, 144, 30, -9_999, 0, -20, 10, -1, -2, -900, -3, 40, 45]
+    points = [(START + week * 7 * DAY, reading) for week, reading in enumerate(readings)]
+    values = [f"({time}, 'a', {reading})" for time, reading in points]
+    database.execute(f"INSERT INTO $.press(time, line, strokes) VALUES {', '.join(values)}")
+    call = WeightedCall("increase", "strokes")
+    expected = [call.result(points, Stretch.half_open(time, time + 1)) for time, _ in points]
+    assert expected == [rise for _, _, rise in database.rows(recipe("A counter's increase"))]

@@ -1,0 +1,124 @@
+"""Continuous queries with `increase`: rare readings, bad readings, and readings that expire."""
+
+import pytest
+
+from iotdb_cluster.types.formats import FORMAT_6
+from tests.random_sql.weighted_oracle import DAY
+from tests.sim.cluster.query_scene import QueryScene
+
+pytestmark = pytest.mark.slow
+
+SKIPPING = "increase(CASE WHEN s > 0 THEN s END)"
+LOST = ["query_results_lost"]
+
+
+def statement(call="increase(s)"):
+    return f"CREATE CQ used BEGIN SELECT {call} INTO root.used.::(s) FROM root.raw.* GROUP BY(1d) ALIGN BY DEVICE END"
+
+
+class MeterScene(QueryScene):
+    """Days count from today, so those of the past are negative."""
+
+    def day(self, number):
+        return self.start - self.start % DAY + number * DAY
+
+    def read(self, readings, device="d", at_ms=0):
+        for day, value in readings.items():
+            self.write(device, [self.day(day) + at_ms], value)
+
+    def rises(self, device="d"):
+        self.come_to_rest()
+        return {(time - self.day(0)) // DAY: rise for time, rise in self.points(f"root.used.{device}").items() if rise}
+
+    def reasons(self):
+        return [row[-1] for row in self.rows("SHOW CQ LOSSES")]
+
+
+def test_monthly_readings_count_and_a_late_one_divides_their_rise():
+    scene = MeterScene()
+    scene.read({-70: 100, -39: 400, -5: 900})
+    scene.sql(statement())
+    scene.restart_all()
+    scene.settle()
+    assert {-39: 300, -5: 500} == scene.rises()
+    scene.read({-30: 450})
+    assert {-39: 300, -30: 50, -5: 450} == scene.rises()
+    assert [] == scene.reasons()
+
+
+def test_a_rise_beyond_the_bound_is_a_loss():
+    scene = MeterScene()
+    scene.read({-90: 100, -5: 900, -4: 910})
+    scene.sql(statement())
+    assert {-4: 10} == scene.rises()
+    assert ["a rise of root.raw.d.s is left out, because the gap before it is too long"] == scene.reasons()
+    assert LOST == scene.problems()
+
+
+def test_daily_restarts_and_leaps_are_listed_without_an_alarm_until_the_query_is_dropped():
+    scene = MeterScene()
+    scene.read(dict.fromkeys(range(-4, -1), 0))
+    scene.read({-4: 7, -3: 8, -2: -9_999}, at_ms=DAY // 2)
+    scene.sql(statement())
+    assert {-4: 7, -3: 8} == scene.rises()
+    assert [True, True, False] == ["restart" in reason for reason in scene.reasons()]
+    assert ([], 0) == (scene.problems(), scene.rows("SHOW CQS")[0][-1])
+    scene.sql("DROP CQ used")
+    assert [] == scene.reasons()
+
+
+def test_a_short_ttl_waits_for_the_history_and_then_neither_waits_nor_warns():
+    scene = MeterScene()
+    scene.read({-64: 100, -33: 400, -3: 900})
+    scene.sql(statement())
+    scene.sql("SET TTL TO root.raw 7d")
+    assert {-33: 300, -3: 500} == scene.rises()
+    assert [900] == list(scene.points("root.raw.d").values())
+    scene.read({-2: 5}, "new")
+    scene.come_to_rest()
+    scene.read({-2: 8}, "new", at_ms=1)
+    assert {-2: 3} == scene.rises("new")
+    assert [] == scene.problems()
+
+
+@pytest.mark.parametrize("call", ["increase(s)", SKIPPING])
+def test_a_rise_stays_when_its_earlier_reading_has_expired(call):
+    scene = MeterScene()
+    scene.read({-20: 100, -4: 400, -2: 410} | ({-6: 0} if call == SKIPPING else {}))
+    scene.sql(statement(call))
+    scene.sql("SET TTL TO root.raw 9d")
+    assert {-4: 300, -2: 10} == scene.rises()
+    scene.sql("DROP CQ used")
+    scene.sql(statement(call))
+    assert {-4: 300, -2: 10} == scene.rises()
+    assert [] == scene.reasons()
+
+
+def test_a_reading_that_comes_after_the_earlier_one_has_expired_is_a_loss():
+    scene = MeterScene()
+    scene.read({-20: 100})
+    scene.sql(statement())
+    scene.sql("SET TTL TO root.raw 9d")
+    scene.come_to_rest()
+    scene.read({-3: 400, -2: 410}, at_ms=1)
+    assert {-2: 10} == scene.rises()
+    assert ["a rise of root.raw.d.s is unknown, because a reading next to it has expired"] == scene.reasons()
+    assert LOST == scene.problems()
+
+
+def test_a_query_of_format_6_keeps_its_bound_until_it_is_created_again():
+    scene = MeterScene(3, old_format=FORMAT_6)
+    scene.read({-30: 50, -20: 100, -19: 110})
+    assert "finish the upgrade" in scene.attempt(statement("increase(s, 'restarts'='false')"), scene.nodes[0]).message
+    scene.sql(statement())
+    assert {-19: 10} == scene.rises()
+    assert [] == scene.reasons()
+    scene.restart_all()
+    scene.come_to_rest()
+    scene.read({-9: 200})
+    assert {-19: 10} == scene.rises()
+    assert LOST == scene.problems()
+    scene.sql("SET TTL TO root.raw 25d")
+    scene.sql("DROP CQ used")
+    scene.sql(statement())
+    assert {-19: 10, -9: 90} == scene.rises()
