@@ -50,11 +50,13 @@ class LossCause(IntEnum):
     """A rise is unknown, because one of its two readings had expired when the other one came."""
     RESTART_ASSUMED = 42
     LEAP_NOT_COUNTED = 43
+    FIRST_READING = 44
+    """No reading comes before this one, but one may have expired without leaving a result."""
 
     @property
     def is_notice(self) -> bool:
         """True for what healthy counters do, too. It is listed, but raises no alarm."""
-        return self in (LossCause.RESTART_ASSUMED, LossCause.LEAP_NOT_COUNTED)
+        return self in (LossCause.RESTART_ASSUMED, LossCause.LEAP_NOT_COUNTED, LossCause.FIRST_READING)
 
     @property
     def is_of_format_6(self) -> bool:

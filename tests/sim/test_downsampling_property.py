@@ -8,9 +8,13 @@ from random import Random
 
 import pytest
 
+from iotdb_cluster.controllers.retention import pending_windows
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.metagroup.losses import LossCause
+from iotdb_cluster.query.functions import weighted
+from iotdb_cluster.requests.continuous import reach
 from iotdb_cluster.requests.continuous.results import NO_TIMES, ResultRules
+from tests.random_sql import weighted_oracle
 from tests.random_sql.weighted_oracle import WeightedCall, agree
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
@@ -31,7 +35,7 @@ class Story:
     def __init__(self, seed, nodes, call=None):
         self.random = Random(seed)
         self.call = call
-        self.max_gap = call.max_gap if call else 0
+        self.max_gap = call.hold if call else 0
         wait_s = self.random.choice([0, 10, 604_800, 604_800])
         self.scene = QueryScene(nodes, f"downsampling {seed}", ttl_max_wait_s=wait_s)
         self.devices = ["a", "b"]
@@ -42,7 +46,8 @@ class Story:
         """Points that had expired before the second tier was created do not count for it."""
         for database in self.expired:
             self.scene.sql(f"CREATE DATABASE {database}")
-        self.scene.sql(FINE.replace("sum(*)", str(call or "sum(*)")))
+        fine = FINE.replace("sum(*)", str(call or "sum(*)"))
+        self.scene.sql(fine.replace("(::)", "(s)") if call and call.measurement == "s" else fine)
 
     def play(self):
         steps = {
@@ -134,13 +139,21 @@ class Story:
             "coarse", COARSE_MS, self.coarse_from, ["fine", "coarse"]
         )
 
+    def excuses(self, cause):
+        """The oracle knows restarts, leaps and a given `max_gap`. So their reports excuse no other result."""
+        if cause in (LossCause.GAP_TOO_LONG, LossCause.READING_EXPIRED, LossCause.FIRST_READING):
+            return self.call.max_gap is None
+        return not cause.is_notice
+
     def check_tier(self, name, window_ms, after, queries):
         right = 0
         for device in self.scene.written:
             losses = [
                 loss
                 for loss in self.scene.queries.losses
-                if loss.owner in queries and (loss.cause is not LossCause.LEFT_OUT or device in loss.detail.split("."))
+                if loss.owner in queries
+                and self.excuses(loss.cause)
+                and (loss.cause is not LossCause.LEFT_OUT or device in loss.detail.split("."))
             ]
             expected = (
                 self.scene.weighted(device, window_ms, self.call) if self.call else self.scene.sums(device, window_ms)
@@ -178,6 +191,16 @@ def test_the_same_holds_for_spread_databases(seed):
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 32))])
 def test_the_same_holds_for_values_that_reach_other_windows(seed):
     assert right_results(seed, nodes=4 if seed > 28 else 1, call=WEIGHTED[seed % len(WEIGHTED)]) > 0
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 32))])
+def test_the_same_holds_for_meters_that_bridge_gaps_and_skip_readings(seed, monkeypatch):
+    """Here a day lasts 15 seconds, so that the gaps and the TTLs of a story lie on both sides of the bound."""
+    monkeypatch.setattr(weighted_oracle, "DAY", 15_000)
+    monkeypatch.setattr(weighted, "DEFAULT_GAP_NS", 15 * 10**9)
+    monkeypatch.setattr(pending_windows, "_FAR_BEHIND_S", 15)
+    monkeypatch.setattr(reach, "RISE_GAP_NS", 45 * 15 * 10**9)
+    assert right_results(seed, call=WeightedCall("increase", "s", bad_value=3 if seed % 2 else None)) > 0
 
 
 def report_no_loss(patch):

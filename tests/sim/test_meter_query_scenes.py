@@ -122,3 +122,26 @@ def test_a_query_of_format_6_keeps_its_bound_until_it_is_created_again():
     scene.sql("DROP CQ used")
     scene.sql(statement())
     assert {-19: 10, -9: 90} == scene.rises()
+
+
+def test_older_history_that_ends_beyond_the_bound_is_a_loss():
+    scene = MeterScene()
+    scene.read({-5: 900, -4: 910})
+    scene.sql(statement())
+    scene.come_to_rest()
+    scene.read({-90: 100})
+    assert {-4: 10} == scene.rises()
+    assert LOST == scene.problems()
+
+
+def test_a_first_reading_is_a_notice_if_earlier_results_may_have_expired_too():
+    scene = MeterScene()
+    scene.read({-90: 100})
+    scene.sql(statement())
+    scene.come_to_rest()
+    for database in ("root.raw", "root.used"):
+        scene.sql(f"SET TTL TO {database} 60d")
+    scene.read({-3: 400, -2: 410})
+    assert {-2: 10} == scene.rises()
+    assert ["notice: root.raw.d.s is new, or its earlier readings have expired and left no result"] == scene.reasons()
+    assert [] == scene.problems()

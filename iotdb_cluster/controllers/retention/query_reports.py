@@ -18,6 +18,7 @@ _CAUSES = {
     LossCause.READING_EXPIRED: "a rise of {} is unknown, because a reading next to it has expired",
     LossCause.RESTART_ASSUMED: "notice: increase has assumed a restart of {}",
     LossCause.LEAP_NOT_COUNTED: "notice: increase has not counted a leap of {} across zero",
+    LossCause.FIRST_READING: "notice: {} is new, or its earlier readings have expired and left no result",
 }
 
 

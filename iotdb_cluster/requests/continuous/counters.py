@@ -16,6 +16,7 @@ from iotdb_cluster.requests.continuous.reads import WindowReader
 from iotdb_cluster.requests.continuous.results import ResultRules, Target
 from iotdb_cluster.requests.continuous.targets import names_of
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
+from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 _CAUSES = {
@@ -48,8 +49,8 @@ class RunCounters:
         self._known = known
         self._start = self._schedule.start_of(windows.start)
         self._end = self._schedule.end_of(max(windows.start, windows.stop - 1))
-        self._unknown_rises: dict[str, tuple[int, int]] = {}
-        """The first and the last time of the rises that depend on an expired reading, by source."""
+        self._unknown_rises: dict[LossCause, dict[str, tuple[int, int]]] = {}
+        """The first and the last time of the rises that may depend on an expired reading, by source."""
 
     async def with_cuts(self, bound: BoundQuery, targets: Sequence[Target]) -> list[Target]:
         """Move the cut of each target whose base may have expired. Call this after the results were computed."""
@@ -69,11 +70,24 @@ class RunCounters:
                 await self._find_filled_gaps(same_expiry, expired)
         return [replace(one, cut=cuts[one.copy.path]) if one.copy.path in cuts else one for one in targets]
 
+    async def distant_readings(self, targets: Sequence[Target]) -> list[Span]:
+        """The next windows with a result after late readings, if the backlog may not reach them.
+
+        Their results do not change. But a run has to see them, in order to report the rise that they now leave out.
+        """
+        rise_gap = self._query.reach.rise_gap
+        never_computed = max(span.first for span in self._query.backlog.taken if span.last == GREATEST_TIME)
+        if not rise_gap or self._start + rise_gap >= never_computed:
+            return []
+        late = [target for target in targets if self._rules.is_late(target.computed.times).any()]
+        following = await self._reader.first_times(self._series_of(late), self._end)
+        distant = [time for time in following.values() if time > self._start + rise_gap]
+        return [Span(min(distant), max(distant))] if distant else []
+
     def losses(self) -> Iterator[Loss]:
         """After all parts. They need `Feature.METER_QUERIES`."""
         by_cause = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
-        by_cause[LossCause.READING_EXPIRED] = self._unknown_rises
-        for cause, by_source in by_cause.items():
+        for cause, by_source in (by_cause | self._unknown_rises).items():
             if by_source:
                 firsts, lasts = zip(*by_source.values(), strict=True)
                 yield Loss(self._query.name, cause, names_of(list(by_source)), min(firsts), max(lasts))
@@ -99,9 +113,19 @@ class RunCounters:
             path = target.copy.path
             cut = self._cut(target, reading, has_old_result=path in old_results)
             cuts[path] = max(cut, cuts.get(path, target.cut))
-            if reading is not None and path in old_results and not self._has_result(target, reading):
-                self._note_unknown(call.series.path, reading, reading)
+            if reading is not None and (cause := self._cause_at(target, reading, old_results.get(path))):
+                self._note_unknown(cause, call.series.path, reading, reading)
         return cuts
+
+    def _cause_at(self, target: Target, reading: int, old_result: int | None) -> LossCause | None:
+        """Why a first reading may lack its rise. A stored result has that rise, unless the gap was too long for it."""
+        is_new = not self._has_result(target, reading)
+        if old_result is None:
+            may_lack_results = self._has_having or target.expiry.of_target != LEAST_TIME
+            return LossCause.FIRST_READING if is_new and may_lack_results else None
+        rise_gap = self._query.reach.rise_gap
+        is_too_far = rise_gap and old_result < self._window_of(reading - self._query.reach.longest_gap)
+        return LossCause.READING_EXPIRED if is_new or is_too_far else None
 
     def _cut(self, target: Target, reading: int | None, *, has_old_result: bool) -> int:
         reach, expired = self._query.reach, target.expiry.of_sources
@@ -114,18 +138,21 @@ class RunCounters:
     async def _find_filled_gaps(self, targets: Sequence[Target], expired: int) -> None:
         """Readings that are written among expired ones would change the rises on both of their sides."""
         revived = [target for target in targets if self._rules.decide(target).has_revived]
-        series, gap = self._series_of(revived), self._query.reach.rise_gap
-        start, end = self._window_of(self._start - gap), min(expired + 1, self._end + gap)
-        firsts = await self._reader.first_times(series, start, end)
-        lasts = await self._reader.last_times(series, end, start)
+        series = self._series_of(revived)
+        firsts = await self._reader.first_times(series, end=expired + 1)
+        lasts = await self._reader.last_times(series, end=expired + 1)
         for target in revived:
+            source = target.copy.selected[0]
             times = [found[target.copy.path] for found in (firsts, lasts) if target.copy.path in found]
             if times and self._rules.is_old(target, np.array(times)).any():
-                self._note_unknown(target.copy.selected[0], self._start, max(self._end - 1, *times))
+                self._note_unknown(LossCause.READING_EXPIRED, source, self._start, max(self._end - 1, *times))
+            elif target.expiry.of_target != LEAST_TIME:
+                self._note_unknown(LossCause.FIRST_READING, source, self._start, max(self._end - 1, expired))
 
-    def _note_unknown(self, source: str, first: int, last: int) -> None:
-        times = first, last, *self._unknown_rises.get(source, ())
-        self._unknown_rises[source] = min(times), max(times)
+    def _note_unknown(self, cause: LossCause, source: str, first: int, last: int) -> None:
+        by_source = self._unknown_rises.setdefault(cause, {})
+        times = first, last, *by_source.get(source, ())
+        by_source[source] = min(times), max(times)
 
     def _base_time(self, call: WeightedCall) -> int:
         return self._reader.assumptions.base_times.get((call.series.path, call.formula.argument), LEAST_TIME)

@@ -91,6 +91,7 @@ class WindowUpdate:
             await self._write([_only(piece, decisions[piece.copy.path].written) for piece in page], part)
         if self._select.fill is not None and self._select.grouping is not None:
             await self._find_gaps(targets)
+        self._gaps += await self._counters.distant_readings(targets)
         if self._query.reach.line_gap and self._rules.has_changes:
             await self._find_changed_lines(targets)
         return []

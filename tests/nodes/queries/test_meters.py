@@ -126,3 +126,8 @@ def test_a_range_without_an_end_warns_if_the_last_value_has_much_weight(meter):
     meter.reports({time_ns() // 1_000_000 - MINUTE: 5})
     meter.ask("time_weighted_avg(s)")
     assert meter.session.warning is None
+
+
+def test_the_manuals_case_leaves_out_nan(meter):
+    meter.reports(each_hour(4, float("nan"), 6))
+    assert [4, None, 6] == meter.hourly("time_weighted_avg(CASE WHEN s = s THEN s END)", 3)
