@@ -148,7 +148,7 @@ class Prepared:
             )
         # A generation proves that the cluster has format 5, even if the meta log lags here.
         kind = max(self.plan_kind, EntryKind.PLAN_5) if self.generations else self.plan_kind
-        if type(plan) is WidenPlan:
+        if type(plan) is WidenPlan or (type(plan) is ExpirePlan and plan.allows_exceptions):
             kind = max(kind, EntryKind.PLAN_7)  # Its sender has seen that format.
         self.payloads.append(Payload(kind, body))
         self.plans.append(routed(self.slots, self.generations, plan))

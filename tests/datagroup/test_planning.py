@@ -26,6 +26,7 @@ from iotdb_cluster.types.plans import (
     CreateSeriesPlan,
     CreateTimeseriesPlan,
     DeletePlan,
+    ExpirePlan,
     InsertPlan,
     PlanKind,
     SetStorageGroupPlan,
@@ -251,3 +252,10 @@ def test_a_list_of_blocks_that_cannot_be_logged_whole_has_no_effect(database, ce
     plan = block_list(database, OF_KNOWN, cells)
     found = replace(planner(), entry_max_bytes=entry_max_bytes).prepare([plan], None, kind)
     assert ([], [BlockMustBeSplit]) == (found.payloads, list(map(type, found.results)))
+
+
+@pytest.mark.parametrize(("allows_exceptions", "kind"), [(False, EntryKind.PLAN_6), (True, EntryKind.PLAN_7)])
+def test_an_expiry_is_logged_with_its_own_format_although_the_meta_log_lags_here(allows_exceptions, kind):
+    plan = ExpirePlan("root.sg", 1, (("root.sg.**", 5), (DEVICE, 1)), allows_exceptions=allows_exceptions)
+    found = planner().prepare([encode_plan(plan)], plan_kind=EntryKind.PLAN_6)
+    assert [kind] == [payload.kind for payload in found.payloads]
