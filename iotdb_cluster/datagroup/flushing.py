@@ -160,11 +160,12 @@ class Flusher:
     def _refuses_flush(self) -> bool:
         """True if a flush is likely to fill the disk. That would stop the node, and again after each start."""
         room, store = self._member.room, self._member.store
-        if not room.is_short or room.measure() >= store.memory_bytes:
+        needed_bytes = store.memory_bytes + store.catalog_repair_bytes
+        if not room.is_short or room.measure() >= needed_bytes:
             return False
         waiters, self._waiters = self._waiters, []
         for _, flushed in waiters:
-            needed = f"a flush needs {store.memory_bytes // MIB + 1} MB"
+            needed = f"a flush needs {needed_bytes // MIB + 1} MB"
             flushed.fail(DiskNearlyFull(f"{needed}, but {room.free_bytes() // MIB} MB are free: make room"))
         return True
 

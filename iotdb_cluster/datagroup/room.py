@@ -150,6 +150,15 @@ class DiskRoom:
         self._floor_bytes = floor_bytes
         return max(0, free_bytes - floor_bytes)
 
+    def bytes_for_smaller_snapshot(self) -> int:
+        """What a follower may write for a snapshot that is smaller than its own files.
+
+        Inserts may have used up `bytes_to_catch_up` long before. No flush must follow a snapshot, so it may also take
+        most of the space that was kept for one.
+        """
+        free_bytes = self.measure()
+        return max(0, free_bytes - max(MIB, free_bytes // 4))
+
     def reclaim(self) -> Reclaim | None:
         """Which files to write again for the space of their deleted points. None unless the disk is low."""
         free_bytes = self.free_bytes()

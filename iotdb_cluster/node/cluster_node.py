@@ -38,7 +38,7 @@ from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.member import NodeHooks
 from iotdb_cluster.datagroup.readers import Readers
 from iotdb_cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
-from iotdb_cluster.errors import Corruption, DirectoryUnfit, OutcomeUnknown, StartRefused, UnfitReplica
+from iotdb_cluster.errors import Corruption, DirectoryUnfit, DiskNearlyFull, OutcomeUnknown, StartRefused, UnfitReplica
 from iotdb_cluster.logstore.group_log import RecoveredGroup
 from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.metagroup.bootstrap import Bootstrap
@@ -389,7 +389,7 @@ class ClusterNode:
         if not self._settings.flush_interval_s:
             return
         deadline = Deadline.after(self.context.clock, FLUSH_AT_STOP_MS)
-        with suppress(OutcomeUnknown):
+        with suppress(OutcomeUnknown, DiskNearlyFull):
             for member in list(self.groups):
                 if member.flushing.is_quick_to_flush:
                     await member.flushing.flush_up_to(member.applied.index, deadline)

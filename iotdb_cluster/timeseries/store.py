@@ -142,8 +142,14 @@ class GroupStore(StoreReads):
 
     @property
     def flush_bytes(self) -> int:
-        """A flush writes no more than this for the points in memory. Usually it writes a tenth."""
-        return 2 * self.memory_bytes
+        """A flush writes no more than this. For the points in memory, it usually writes a tenth."""
+        return 2 * self.memory_bytes + self.catalog_repair_bytes
+
+    @property
+    def catalog_repair_bytes(self) -> int:
+        """While the catalog is damaged, a flush also writes the whole schema, which has about this size."""
+        schema = self._manifest.schema
+        return schema.size if schema is not None and self.catalog.damage else 0
 
     @property
     def file_bytes(self) -> int:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.datagroup.flushing import Flusher
 from iotdb_cluster.datagroup.room import STANDSTILL_MS
 from iotdb_cluster.types.disk import Wait
 from iotdb_cluster.types.sizes import MIB
@@ -79,3 +80,53 @@ def test_a_flush_that_does_not_fit_waits_and_says_so():
     scene.leave_free(node, 2 * MIB)
     scene.until(lambda: not has_data_files(node))
     assert [] == scene.waits_of(node)
+
+
+def test_a_follower_that_has_used_up_its_room_for_inserts_still_takes_a_smaller_snapshot():
+    scene = FullScene(log_keep_entries=2).begin()
+    full, _ = scene.followers()
+    room = scene.member(full, scene.group).room
+    scene.leave_free(full, 6 * MIB)
+    scene.leave_free(full, 6 * MIB - room.bytes_to_catch_up() - MIB // 2)
+    for _ in range(30):
+        scene.fill()
+
+    scene.sql(f"DELETE FROM {scene.database}.**")
+    scene.until(lambda: not has_data_files(full), 20_000)
+
+
+@pytest.mark.parametrize("is_requested", [False, True])
+def test_a_damaged_schema_is_written_again_only_when_it_fits(is_requested):
+    """A failed write would stop the node, whose memory has the only copy of the schema."""
+    scene = FullScene(nodes=1).begin()
+    (node,) = scene.nodes
+    member = scene.member(node, scene.group)
+    for number in range(40):
+        scene.sql(f"CREATE TIMESERIES {scene.database}.noted.s{number} INT32 ATTRIBUTES(note='{'x' * 50_000}')")
+    scene.sql("FLUSH")
+    scene.run_ms(5_000)
+    (path,) = (path for path in node.start_files() if path.startswith(f"data/{scene.group}/schema-"))
+    scene.leave_free(node, node.disk.size(path) * 3 // 4)
+    node.disk.flip(path, 0)
+    scene.until(lambda: bool(member.store.catalog.damage))
+    if is_requested:
+        member.flushing.request()
+    scene.run_ms(5_000)
+    assert member.store.catalog.damage
+
+    scene.leave_free(node, 4 * MIB)
+    scene.until(lambda: not member.store.catalog.damage)
+
+
+def test_a_stopping_node_skips_its_last_flush_if_the_disk_has_just_filled(monkeypatch):
+    scene = FullScene(nodes=1).begin()
+    (node,) = scene.nodes
+    scene.fill()
+    monkeypatch.setattr(Flusher, "is_quick_to_flush", True)
+    monkeypatch.setattr(node.disk, "free_bytes", lambda: 0)
+    member = scene.member(node, scene.group)
+    member.room.measure()
+
+    scene.do(lambda client: node.node.flush_before_stop())
+
+    assert member.store.covered.index < member.applied.index
