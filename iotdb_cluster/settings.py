@@ -289,7 +289,10 @@ class Settings:
         256, "A query that needs more memory fails. The default is lower with less than 4 GB of memory.", SIZE_MB
     )
     query_running_max_count: int = CLIENTS.setting(
-        4, "Maximum number of heavy statements that run at the same time. Further ones wait.", _between(1, 1_000)
+        3,
+        "Maximum number of heavy statements that run at the same time, besides as many that have run for over 10 s. "
+        "Further ones wait.",
+        _between(1, 1_000),
     )
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
     session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)

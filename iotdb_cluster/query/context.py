@@ -153,7 +153,10 @@ class QueryContext:
 
     def _wait_if_heavy(self, *, is_known: bool = False) -> None:
         ticket = None if self._admission is None else self._admission.ticket
-        if ticket is not None and (is_known or ticket.needs_place()):
+        if ticket is None:
+            return
+        ticket.move_if_long()
+        if is_known or ticket.needs_place():
             ticket.take_place(self._user, self.left_ms, has_begun=self.has_begun, check=self._check_end)
 
     def _check_end(self) -> None:

@@ -15,6 +15,9 @@ SMALL_REQUEST_BYTES = 256 * 1024
 LIGHT_CPU_S = 0.02
 """A statement is heavy once it has used so much CPU time in one request."""
 
+LONG_S = 10.0
+"""After this time in its place, a statement moves to a place for long ones. So an INTO of hours blocks no dashboard."""
+
 WAIT_SHARE = 0.25
 """A request waits for at most this part of its timeout. The rest is for the work itself."""
 
@@ -38,6 +41,7 @@ class Admission:
         self.client_places = Places(place_count)
         self.peer_places = Places(place_count)
         """A query keeps its place while another node reads for it. With shared places, two nodes could deadlock."""
+        self.long_places = Places(place_count)
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
         """True while new points have filled their memory again before the running flush has ended."""
@@ -86,6 +90,7 @@ class Ticket:
         self._has_client_left = has_client_left
         self._share: Share | None = None
         self._held_place: tuple[Places, Place] | None = None
+        self._long_at_s = inf
         self._heavy_at_cpu_s: float | None = None
         """The CPU time of the thread at which the request needs a place. None until its first check."""
         self._waited_s = 0.0
@@ -135,7 +140,7 @@ class Ticket:
 
     def _wait_for_flush(self, size_bytes: int) -> None:
         """Tablets arrive faster than a flush encodes them. Without this delay, their points would pile up in memory."""
-        left_s = min(self._patience_s() + self._waited_s, size_bytes / DELAYED_BYTES_PER_S)
+        left_s = min(self._wait_limit_s(), size_bytes / DELAYED_BYTES_PER_S)
         ends_at_s = time.monotonic() + left_s
         while self._admission.is_flush_behind() and time.monotonic() < ends_at_s:
             time.sleep(FLUSH_LOOK_S)
@@ -182,9 +187,21 @@ class Ticket:
         self._waited_s += time.monotonic() - begun_at_s
         if place is not None:
             self._held_place = places, place
+            self._long_at_s = time.monotonic() + LONG_S
         elif not has_begun:
             raise self._admission.refusal(f"other heavy statements filled query_running_max_count {self._waited_text}")
         self._heavy_at_cpu_s = inf
+
+    def move_if_long(self) -> None:
+        """Leave the place to others, if the request has had it for long and a place for long statements is free."""
+        if self._held_place is None or time.monotonic() < self._long_at_s:
+            return
+        places, place = self._held_place
+        long_places = self._admission.long_places
+        if long_place := long_places.try_take(place.user):
+            places.free(place)
+            self._held_place = long_places, long_place
+        self._long_at_s = inf if long_place else time.monotonic() + LOOK_S
 
     def free_place(self) -> None:
         if self._held_place is not None:
@@ -193,9 +210,13 @@ class Ticket:
             self._held_place = None
         self._heavy_at_cpu_s = None
 
-    def _patience_s(self, timeout_ms: float = inf) -> float:
+    def _wait_limit_s(self, timeout_ms: float = inf) -> float:
         timeout_s = min(timeout_ms, self._admission.timeout_ms) / 1000
-        return min(self.wait_max_s, timeout_s * WAIT_SHARE) - self._waited_s
+        return min(self.wait_max_s, timeout_s * WAIT_SHARE)
+
+    def _patience_s(self, timeout_ms: float = inf) -> float:
+        """How much longer the request may wait."""
+        return self._wait_limit_s(timeout_ms) - self._waited_s
 
     @property
     def _waited_text(self) -> str:

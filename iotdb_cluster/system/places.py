@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-LOOK_S = 0.1
-"""A waiting query looks this often whether it should give up."""
+LOOK_S = 0.25
+"""A waiting query looks this often whether it should give up. Each look interrupts the queries that compute."""
 
 
 @dataclass(frozen=True, eq=False)

@@ -151,6 +151,7 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
         "walk",
         "kinds",
         "commands",
+        "overload",
         "history --beside duckdb",
         "weighted --beside duckdb",
         "records --nodes 1 --only kinds",

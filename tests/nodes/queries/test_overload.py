@@ -3,6 +3,7 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from unittest.mock import patch
 
 import pytest
 
@@ -13,10 +14,12 @@ from iotdb_cluster.requests.into import select_into
 from iotdb_cluster.requests.statements import heavy_statements
 from iotdb_cluster.system import admission
 from iotdb_cluster.system.frame_budget import Share
+from iotdb_cluster.system.places import Places
 from tests.nodes.current_client import DOUBLE, IDL, V1, current_session
 from tests.nodes.rig import one_node, wait_for
 
 SELECT = "SELECT s FROM root.busy.d"
+ENDLESS = f"SELECT count(s) FROM root.busy.d GROUP BY ([0, {10**18}), 1ms) HAVING count(s) > 1"
 ROWS = 20
 OPEN_MAX_COUNT = 5
 IMPATIENT = {**V1, "wait_max_ms": "10"}
@@ -90,9 +93,35 @@ def test_a_light_query_does_not_wait_unless_it_was_heavy_the_last_time(node, mon
 
 
 def test_a_query_becomes_heavy_by_its_cpu_time(node):
-    endless = f"SELECT count(s) FROM root.busy.d GROUP BY ([0, {10**18}), 1ms) HAVING count(s) > 1"
     with occupied(node), current_session(node, configuration=IMPATIENT) as client:
-        assert TRY_AGAIN == client.run(endless).status.code
+        assert TRY_AGAIN == client.run(ENDLESS).status.code
+
+
+def test_a_long_query_leaves_its_place_to_others_while_there_is_one_for_long_ones(node, root, all_heavy, monkeypatch):
+    monkeypatch.setattr(admission, "LONG_S", 0.0)
+    usual, long = node.admission.client_places, node.admission.long_places
+    with current_session(node) as first, current_session(node) as second:
+        send(first, ENDLESS)
+        wait_for(lambda: not long.has_room("root"), "the first query has moved")
+        assert ROWS == len(list(root.query(SELECT)))
+        send(second, ENDLESS)
+        wait_for(lambda: not usual.has_room("root"), "the second query runs")
+        with current_session(node, configuration=IMPATIENT) as third:
+            assert TRY_AGAIN == third.run(SELECT).status.code
+    wait_for(lambda: usual.has_room("root") and long.has_room("root"), "both places are free")
+
+
+def test_a_read_that_one_member_refuses_goes_to_the_next(trio, all_heavy):
+    with current_session(trio[0]) as client:
+        assert 200 == client.run(insert_of("d", ROWS)).status.code
+    refusals = 0
+    for busy in trio:
+        with patch.multiple(busy.admission, peer_places=Places(0), timeout_ms=40, _refusal_count=0):
+            for asked in trio:
+                with current_session(asked) as client:
+                    assert [[ROWS]] == client.rows("SELECT count(s) FROM root.busy.d")
+            refusals += busy.admission.recent_refusal_count
+    assert refusals
 
 
 def test_our_client_learns_within_its_timeout_that_nothing_was_done(node, root):
