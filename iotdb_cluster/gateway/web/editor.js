@@ -85,6 +85,7 @@ export function sqlEditor(place, { onChange, onRun, tableWords }) {
     get text() { return editor.value; },
     set text(value) { editor.setOptions({ value }); },
     get before() { return editor.value.slice(0, textarea.selectionStart); },
+    get selection() { return editor.value.slice(textarea.selectionStart, textarea.selectionEnd); },
     insert: (text) => insertText(editor, text),
     focus: () => textarea.focus(),
     // Underlines a token of the statement at `offset`, and puts the cursor there. Line and column count from 1.
@@ -94,7 +95,8 @@ export function sqlEditor(place, { onChange, onRun, tableWords }) {
       const [token] = /^(?:[\p{L}\p{N}_]+|\S|)/u.exec(editor.value.slice(before.length));
       marks.replaceChildren(before, h("mark", {}, token || " "), editor.value.slice(before.length + token.length));
       textarea.focus();
-      textarea.setSelectionRange(before.length, before.length);
+      // A selection stays. Without it, the next Ctrl+Enter would run the whole text.
+      if (!this.selection) textarea.setSelectionRange(before.length, before.length);
     },
   };
 }

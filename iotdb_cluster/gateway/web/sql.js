@@ -28,25 +28,28 @@ export function forgetStatements() {
   for (const key of ["sql", "sql-draft", "sql-history"]) localStorage.removeItem(key);
 }
 
-// A script is the whole text of the editor with its choices: {sql, dialect, database}. A step is the place of one of its statements.
+// A script is the text of the editor with its choices: {sql, dialect, database}. If it is only the selection, it also has
+// `selectedAt`, its offset in the editor. A step is the place of one of its statements.
 export function sqlPage(place, signal) {
   const tree = new Tree({ onChoose: insertSeries, signal, showsTypes: true });
   const tables = new Tables({ onChoose: insertColumn, signal });
   const box = h("div", { class: "editor" });
-  const button = h("button", { class: "primary", onclick: () => (running ? running.abort() : runScript(typed())), title: "Ctrl+Enter" }, "Run");
+  const button = h("button", { class: "primary", onclick: () => (running ? running.abort() : runScript(toRun())), title: "Ctrl+Enter" }, "Run");
   const dialect = h("select", { "aria-label": "Dialect", onchange: followDialect }, Object.entries(DIALECTS).map(([value, text]) => h("option", { value }, text)));
   const database = h("select", { class: "database", "aria-label": "Database", title: "The database of tables that are named without a schema", onchange: saveDraft });
   const past = h("select", { class: "past", "aria-label": "History" });
   const output = h("div", { class: "output" });
   place.append(tree.element, tables.element, h("div", { class: "content" },
-    h("div", { class: "card" }, box, h("div", { class: "bar" }, button, dialect, database, past, h("span", { class: "hint" }, "Ctrl+Enter runs, Tab completes"))), output));
-  const editor = sqlEditor(box, { onChange: saveDraft, onRun: () => running || runScript(typed()), tableWords: () => (isStandard(typed()) ? tables.words : null) });
+    h("div", { class: "card" }, box, h("div", { class: "bar" }, button, dialect, database, past, h("span", { class: "hint" }, "Ctrl+Enter runs the selection or all, Tab completes"))), output));
+  const editor = sqlEditor(box, { onChange: saveDraft, onRun: () => running || runScript(toRun()), tableWords: () => (isStandard(typed()) ? tables.words : null) });
   let running = null;
   let shown = new AbortController(); // It aborts when the output is replaced.
   let isChart = false;
 
   const choices = () => ({ dialect: dialect.value, database: isStandard({ dialect: dialect.value }) ? database.value : "" });
-  const typed = () => ({ sql: editor.text.replace(/[;\s]+$/, ""), ...choices() });
+  const scriptOf = (text) => ({ sql: text.replace(/[;\s]+$/, ""), ...choices() });
+  const typed = () => scriptOf(editor.text);
+  const toRun = () => (editor.selection ? { ...scriptOf(editor.selection), selectedAt: editor.before.length } : typed());
   const hasOwnText = () => editor.text.trim() && EXAMPLES.every(({ sql }) => sql !== editor.text);
   function saveDraft() { localStorage.setItem("sql-draft", JSON.stringify({ sql: HAS_PASSWORD.test(editor.text) ? "" : editor.text, ...choices() })); }
 
@@ -101,9 +104,10 @@ export function sqlPage(place, signal) {
     drawHistory();
   }
 
-  function save({ sql, dialect, database }, isStep) {
+  // A selection stays out of the address, because a reload would replace the whole draft by it.
+  function save({ sql, dialect, database, selectedAt }, isStep) {
     const pairs = [["sql", sql], ["dialect", dialect !== "current" && dialect], ["database", database], ["view", isChart && "chart"]];
-    remember("sql", HAS_PASSWORD.test(sql) ? [] : pairs, isStep);
+    remember("sql", HAS_PASSWORD.test(sql) || selectedAt !== undefined ? [] : pairs, isStep);
   }
 
   // Runs `work` with a signal that the button Stop aborts. Earlier work is stopped.
@@ -193,7 +197,8 @@ export function sqlPage(place, signal) {
     if (isAbort(error)) return message.replaceChildren(status(onlyReads(statement) ? "Stopped" : "Stopped waiting. The statement may still take effect."));
     message.replaceChildren(failed(error));
     const found = /line (\d+), column (\d+)/.exec(error.message);
-    if (found && script.sql === typed().sql) editor.markError(statement.offset, Number(found[1]), Number(found[2]));
+    const start = script.selectedAt ?? 0;
+    if (found && editor.text.startsWith(script.sql, start)) editor.markError(start + statement.offset, Number(found[1]), Number(found[2]));
   }
 
   // Asks before a statement destroys data, and resolves to true if it may run. Enter and Escape cancel.
