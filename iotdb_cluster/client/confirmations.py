@@ -1,4 +1,4 @@
-"""Counts what a statement would delete, so that the prompt and the console can ask first."""
+"""Counts what a statement would delete or replace, so that the prompt and the console can ask first."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from iotdb_cluster.client.schema_lookup import SchemaLookup, parsed
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.types.paths import WILDCARD, split_series
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER
@@ -22,7 +23,7 @@ MOST_COUNTED_SERIES = 100_000
 
 @dataclass(frozen=True, slots=True)
 class Confirmation:
-    """What a statement would delete. Without any series, there is no need to ask."""
+    """What a statement would delete or replace. Without any series, there is no need to ask."""
 
     series: int
     message: str
@@ -46,7 +47,7 @@ class _Count(NamedTuple):
 
 
 def confirmation_for(session: Session, text: str) -> Confirmation | None:
-    """What to tell the user before a statement runs. None if it deletes nothing, or does not parse.
+    """What to tell the user before a statement runs. None if it destroys nothing, or does not parse.
 
     Raises `RequestError` if the series cannot be counted.
     """
@@ -69,7 +70,33 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
             return _of_ttl(session, schema, path, None)
         case sql.AcceptClock(time) if time is not None:
             return _of_accepted_clock(session, schema, time)
+        case Query(into=into) if into:
+            return _of_into(session, text)
     return None
+
+
+def _of_into(session: Session, text: str) -> Confirmation | None:
+    """An INTO that only adds points, or writes the same values again, needs no question."""
+    try:
+        with session.query(f"EXPLAIN CHANGES {text}") as result:
+            counts = [different for _, points, _, different in result if points]
+    except RequestError as error:
+        # A node of an earlier release cannot count. It has the same code for that as for an invalid query.
+        is_old_node = error.message.startswith("line 1, column 9:")
+        if error.code in (StatusCode.SQL_PARSE_ERROR, StatusCode.NO_PERMISSION_ERROR) and not is_old_node:
+            raise
+        return Confirmation(1, f"This may replace points. They could not be counted: {error.message}.")
+    replaced = [count for count in counts if count]
+    unreadable = counts.count(None)
+    sentences = []
+    if replaced:
+        total = sum(replaced)
+        sentences.append(
+            f"This replaces {total:,} {plural(total, 'point')} of {len(replaced):,} series by other values."
+        )
+    if unreadable:
+        sentences.append(f"This may replace points of {unreadable:,} series that you may not read.")
+    return Confirmation(len(replaced) + unreadable, " ".join(sentences)) if sentences else None
 
 
 def _confirmation(count: _Count, message: str) -> Confirmation:

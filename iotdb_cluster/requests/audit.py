@@ -8,12 +8,13 @@ from itertools import zip_longest
 import structlog
 
 from iotdb_cluster.errors import OutcomeUnknown, RequestError
+from iotdb_cluster.sql.account_statements import AlterUser, CreateUser
 from iotdb_cluster.sql.statements import Statement
 
 log = structlog.get_logger()
 
 PART_MAX_CHARACTERS = 2_000
-"""Of the details, and of the objects, in one line. Journals and collectors of logs cut or split much longer lines."""
+"""Of the details, the statement, and the objects, each, in one line. Journals cut or split much longer lines."""
 
 _RELEASED_SPELLING = {
     "CreateDatabase": "SetStorageGroup",
@@ -25,12 +26,17 @@ _RELEASED_SPELLING = {
 
 
 def audited_statement(
-    statement: Statement, user: str, address: str, objects: Sequence[str]
+    statement: Statement, text: str, user: str, address: str, objects: Sequence[str]
 ) -> AbstractContextManager[None]:
-    """Like `audited`, with the class of the statement as the action, and its fields as the details."""
+    """Like `audited`, with the class of the statement as the action, and its fields as the details.
+
+    `text` is the statement as it was sent. It is left out if it has a password.
+    """
+    if isinstance(statement, CreateUser | AlterUser):
+        text = ""
     action = _released(type(statement).__name__)
     shown = [f"{_released(each.name)}={getattr(statement, each.name)!r}" for each in fields(statement) if each.repr]
-    return audited(action, f"{action}({', '.join(shown)})", user, address, objects)
+    return audited(action, f"{action}({', '.join(shown)})", user, address, objects, statement=text)
 
 
 def _released(name: str) -> str:
@@ -39,7 +45,7 @@ def _released(name: str) -> str:
 
 @contextmanager
 def audited(
-    action: str, details: object, user: str | None, address: str, objects: Sequence[str] = ()
+    action: str, details: object, user: str | None, address: str, objects: Sequence[str] = (), *, statement: str = ""
 ) -> Iterator[None]:
     """Log an `audit` line when the block ends, and `audit_continued` lines for what does not fit into it.
 
@@ -59,28 +65,35 @@ def audited(
         if outcome == "refused":
             # Anybody with a login can send long statements that are refused. They must not fill the disk.
             text = text[:PART_MAX_CHARACTERS]
-        texts = [text[start : start + PART_MAX_CHARACTERS] for start in range(0, len(text), PART_MAX_CHARACTERS)]
-        (first_text, first_names), *rest = zip_longest(texts or [""], _in_parts(objects))
+            statement = statement[:PART_MAX_CHARACTERS]
+        parts = zip_longest(_text_in_parts(text), _text_in_parts(statement), _in_parts(objects))
+        (first_text, first_sql, first_names), *rest = parts
         log.info(
             "audit",
             action=action,
             details=first_text,
+            statement=first_sql,
             objects=first_names,
             user=user,
             address=address,
             outcome=outcome,
             **reason,
         )
-        for more_text, more_names in rest:
+        for more_text, more_sql, more_names in rest:
             log.info(
                 "audit_continued",
                 action=action,
                 details=more_text or "",
+                statement=more_sql or "",
                 objects=more_names or [],
                 user=user,
                 address=address,
                 outcome=outcome,
             )
+
+
+def _text_in_parts(text: str) -> list[str]:
+    return [text[start : start + PART_MAX_CHARACTERS] for start in range(0, len(text), PART_MAX_CHARACTERS)] or [""]
 
 
 def _in_parts(names: Sequence[str]) -> list[list[str]]:

@@ -150,6 +150,12 @@ class Permissions:
                 self.require(SET_STORAGE_GROUP, databases)
             case sql.AlterTimeseries(path) | sql.SetDataType(path):
                 self.require(CREATE_TIMESERIES, [path])
+            case sql.UpsertLike(target, source):
+                self.require(CREATE_TIMESERIES, [target])
+                # The labels of the source become visible at the target.
+                is_visible = self.visible()
+                if is_visible is not None and not is_visible(source):
+                    raise self.refusal("READ_SCHEMA", [source])
             case sql.CreateTimeseries(schema):
                 self.require(CREATE_TIMESERIES, [schema.path])
             case sql.Flush() | sql.Maintenance() | sql.AcceptClock():

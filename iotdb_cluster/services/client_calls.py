@@ -65,8 +65,8 @@ class ClientCalls(Generic[Status]):
     async def delete_storage_groups(self, session_id: int, databases: Sequence[str], session: Session) -> Status:
         return await self._carry_out(sql.DropDatabases(stored(databases)), session)
 
-    async def _carry_out(self, statement: sql.Statement, session: Session) -> Status:
-        change = self._statements.change(session)
+    async def _carry_out(self, statement: sql.Statement, session: Session, text: str = "") -> Status:
+        change = self._statements.change(session, text)
         await change.carry_out(statement)
         return self._status_after(change)
 

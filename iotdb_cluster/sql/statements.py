@@ -144,6 +144,14 @@ class AlterTimeseries(Statement):
 
 
 @dataclass(frozen=True, slots=True)
+class UpsertLike(Statement):
+    """ALTER TIMESERIES target UPSERT LIKE source. Both are paths, or both have the same wildcard as their last node."""
+
+    target: str
+    source: str
+
+
+@dataclass(frozen=True, slots=True)
 class SetDataType(Statement):
     """ALTER TIMESERIES ... SET DATA TYPE. `data_type` is the name of a `DataType` or `LogicalType`."""
 

@@ -180,6 +180,7 @@ class Query(QueryStatement):
 
 @dataclass(frozen=True, slots=True)
 class ExplainQuery(QueryStatement):
-    """EXPLAIN SELECT."""
+    """EXPLAIN SELECT, or EXPLAIN CHANGES SELECT, whose query has INTO."""
 
     query: Query
+    counts_changes: bool = False

@@ -13,12 +13,14 @@ from iotdb_cluster.cli.shell.table import show_table
 from iotdb_cluster.client.advice import hints_for, notes_for
 from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.schema_lookup import parsed
 from iotdb_cluster.client.script import COMMAND, first_of
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.import_export.exporter.formats import PARQUET, WRITERS
 from iotdb_cluster.import_export.guard import guarded_tables
 from iotdb_cluster.sql.rules import RULES
+from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.system.new_files import synced
 from iotdb_cluster.types.dialect import SqlDialect
 from iotdb_cluster.types.wording import plural
@@ -112,7 +114,7 @@ class Statements:
         with self._cancelled_when_interrupted():
             confirmation = confirmation_for(self._session, sql) if self._confirm else None
             if self._confirm and confirmation and confirmation.series and not self._confirm(confirmation.message):
-                raise CommandRefused("cancelled: nothing was deleted")
+                raise CommandRefused("cancelled: nothing was changed")
             try:
                 rows, columns = self._execute(sql)
             except StatusError as error:
@@ -222,6 +224,9 @@ class Statements:
         sql = (rest[picture.end() :] if picture else rest).strip() or self._last_query
         if not sql:
             raise CommandRefused("\\plot: nothing was queried yet")
+        statement = parsed(sql, RULES[self._session.dialect], self._session)
+        if isinstance(statement, Query) and statement.into:
+            raise CommandRefused("\\plot: a SELECT INTO would write its points; plot a query of its target instead")
         with self._cancelled_when_interrupted():
             result = self._session.query(sql)
         with result, self._cancelled_when_interrupted():

@@ -65,20 +65,21 @@ class SelectInto:
         self._writes = writes
         self._context = context
         self._rules = rules
+        self.target_paths: list[str] = []
+        """For the audit log. `answer` fills it before it writes."""
 
     async def answer(self, planner: QueryPlanner, bound: BoundQuery, permissions: Permissions) -> Answer:
         """Write everything; the answer has a row for each target. It is empty if the query finds nothing."""
-        copies = await self._checked_copies(bound, permissions)
+        copies = list(await checked_targets(CatalogReader(self._node, self._context), bound, permissions))
+        self.target_paths += [copy.path for copy in copies]
         written = dict.fromkeys(copies, 0)
         found = planner.answer(bound)
         has_begun, refused_points = False, 0
         try:
             while copies and len(rows := await found.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
-                if not found.has_time:
-                    rows = Rows(np.zeros_like(rows.times), rows.columns)
                 has_begun = True
                 self._context.begin_writing()
-                pieces = pieces_of(rows, copies)
+                pieces = pieces_of(stored_rows(rows, found), copies)
                 refused = await self.write(pieces, bound.distinct)
                 for piece in pieces:
                     written[piece.copy] += piece.points
@@ -98,19 +99,6 @@ class SelectInto:
         ]
         return table_answer([*((label, DataType.TEXT) for label in labels), ("Written", DataType.INT32)], lines)
 
-    async def _checked_copies(self, bound: BoundQuery, permissions: Permissions) -> list[Copy]:
-        """The targets. Raises before anything is written if one is not permitted, or has another type."""
-        copies = copies_of(bound)
-        for copy in copies:
-            check_series(copy.path)
-        permissions.require(INSERT_TIMESERIES, (copy.path for copy in copies))
-        targets = await CatalogReader(self._node, self._context).named([copy.path for copy in copies])
-        for copy in copies:
-            for known in targets[copy.path]:
-                if refusal := type_refusal(copy, bound.distinct[copy.place], known):
-                    raise refusal
-        return copies
-
     async def write(self, pieces: Sequence[Piece], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
         """Write the values of one page. Returns what was refused."""
         by_device: dict[tuple[str, str | None], list[Piece]] = {}
@@ -129,6 +117,33 @@ class SelectInto:
             return []
         refused = (_refused(members, block, errors) for members, block in zip(by_device.values(), placed, strict=True))
         return [each for each in refused if each is not None]
+
+
+async def checked_targets(
+    catalog: CatalogReader, bound: BoundQuery, permissions: Permissions
+) -> dict[Copy, KnownSeries | None]:
+    """The targets, each with its series if that exists. Raises if one is not permitted, or has another type."""
+    copies = copies_of(bound)
+    for copy in copies:
+        check_series(copy.path)
+    permissions.require(INSERT_TIMESERIES, (copy.path for copy in copies))
+    existing = await catalog.named([copy.path for copy in copies])
+    for copy in copies:
+        column = bound.distinct[copy.place]
+        for known in existing[copy.path]:
+            if refusal := type_refusal(copy, column, known):
+                if column.data_type in WIDER.get(known.data_type, ()):
+                    refusal.message += (
+                        f" CAST(... AS {known.schema.type_name}) converts the values, and may round them: "
+                        'see "Correct a factor" in docs/corrections.md'
+                    )
+                raise refusal
+    return {copy: next(iter(existing[copy.path]), None) for copy in copies}
+
+
+def stored_rows(rows: Rows, answer: Answer) -> Rows:
+    """A page as INTO stores it. Aggregates without a timestamp get the timestamp 0."""
+    return rows if answer.has_time else Rows(np.zeros_like(rows.times), rows.columns)
 
 
 def type_refusal(copy: Copy, column: OutputColumn, target: KnownSeries) -> ExpressionRefused | None:

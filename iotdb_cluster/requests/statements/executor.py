@@ -20,6 +20,8 @@ from iotdb_cluster.query.scan.catalog import CatalogReader
 from iotdb_cluster.query.show.schema import SchemaListing
 from iotdb_cluster.query.show.server import show_server
 from iotdb_cluster.replication.waiting import Outcome
+from iotdb_cluster.requests.audit import audited
+from iotdb_cluster.requests.into.changes import IntoChanges
 from iotdb_cluster.requests.into.select_into import SelectInto
 from iotdb_cluster.requests.jobs import show_jobs
 from iotdb_cluster.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
@@ -130,7 +132,7 @@ class Statements:
                 for pages in query.answer.pages:
                     pages.close()
             differences = await DialectComparison(self._node, session).of_statement(statement, text)
-            answer = await self._answer(statement, context, session, differences)
+            answer = await self._answer(statement, text, context, session, differences)
             if differences:
                 answer = replace(answer, warnings=dialect_warnings(differences))
             query.answer = answer
@@ -180,11 +182,11 @@ class Statements:
         return _with_assumptions(answer, query.context, session), pages
 
     async def _answer(
-        self, statement: sql.Statement, context: QueryContext, session: Session, differences: list[str]
+        self, statement: sql.Statement, text: str, context: QueryContext, session: Session, differences: list[str]
     ) -> Answer:
         """A SELECT adds to the `differences` between the dialects, once it knows its series."""
         if isinstance(statement, Query | ExplainQuery):
-            return await self._select(statement, context, session, differences)
+            return await self._select(statement, text, context, session, differences)
         permissions = Permissions(self._node, session)
         if isinstance(statement, AccountQuery):
             permissions.check_list(statement)
@@ -215,7 +217,12 @@ class Statements:
         return await show_server(statement.what, self._node, session.rules.columns_of, session.user)
 
     async def _select(
-        self, statement: Query | ExplainQuery, context: QueryContext, session: Session, differences: list[str]
+        self,
+        statement: Query | ExplainQuery,
+        text: str,
+        context: QueryContext,
+        session: Session,
+        differences: list[str],
     ) -> Answer:
         permissions, rules = Permissions(self._node, session), session.rules
         planner = QueryPlanner(self._node, context, rules)
@@ -233,19 +240,23 @@ class Statements:
         series = (known for scope in bound.scopes for known in scope.series)
         differences += DialectComparison(self._node, session).of_series(query, series)
         if isinstance(statement, ExplainQuery):
+            if statement.counts_changes:
+                return await IntoChanges(planner, context, permissions).answer(bound)
             return await planner.explain(bound)
         if query.into:
-            return await SelectInto(self._node, self._writes, context).answer(planner, bound, permissions)
+            into = SelectInto(self._node, self._writes, context)
+            with audited("SelectInto", "", session.user, session.login.address, into.target_paths, statement=text):
+                return await into.answer(planner, bound, permissions)
         return planner.answer(bound)
 
-    def change(self, session: Session) -> UpdateExecutor:
-        """The executor for one statement that is not a query."""
-        return UpdateExecutor(self._node, self._writes, self.new_context(session), session, self._running)
+    def change(self, session: Session, text: str = "") -> UpdateExecutor:
+        """The executor for one statement that is not a query. `text` is its SQL, if it was sent as SQL."""
+        return UpdateExecutor(self._node, self._writes, self.new_context(session), session, self._running, text)
 
     async def change_for(self, statement: sql.Statement, text: str, session: Session) -> UpdateExecutor:
         """As `change`, for a statement that a user wrote. The executor has the warning about its dialect, if any."""
         differences = await DialectComparison(self._node, session).of_statement(statement, text)
-        change = self.change(session)
+        change = self.change(session, text)
         change.warnings += dialect_warnings(differences)
         return change
 

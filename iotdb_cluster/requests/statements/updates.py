@@ -23,6 +23,7 @@ from iotdb_cluster.requests.statements.deletes import DeleteStatements
 from iotdb_cluster.requests.statements.inserts import InsertStatements
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.series import SeriesStatements
+from iotdb_cluster.requests.statements.series_like import upsert_like
 from iotdb_cluster.requests.statements.update_context import UpdateContext
 from iotdb_cluster.requests.writes import Writes
 from iotdb_cluster.sql import account_statements as account_sql
@@ -52,12 +53,20 @@ class UpdateExecutor:
     """Executes one statement that is not a query. Returns when it is applied, or raises why not."""
 
     def __init__(
-        self, node: NodeParts, writes: Writes, context: QueryContext, session: Session, running: RunningQueries
+        self,
+        node: NodeParts,
+        writes: Writes,
+        context: QueryContext,
+        session: Session,
+        running: RunningQueries,
+        text: str = "",
     ) -> None:
         self.id = context.id
         self._node = node
         self._session = session
         self._running = running
+        self._text = text
+        """The statement as it was sent, for the audit log. It is empty for a request without SQL."""
         self._permissions = Permissions(node, session)
         self._update = UpdateContext(
             node, writes.of(session), session, CatalogReader(node, context), node.context.write_deadline()
@@ -103,7 +112,8 @@ class UpdateExecutor:
         if not isinstance(statement, _AUDITED):
             return nullcontext()
         self._update.affected = []
-        return audited_statement(statement, self._session.user, self._session.login.address, self._update.affected)
+        session = self._session
+        return audited_statement(statement, self._text, session.user, session.login.address, self._update.affected)
 
     async def _execute(self, statement: sql.Statement) -> None:
         update = self._update
@@ -130,6 +140,8 @@ class UpdateExecutor:
                 await SeriesStatements(update).create(statement)
             case sql.AlterTimeseries():
                 await SeriesStatements(update).alter(statement)
+            case sql.UpsertLike():
+                await upsert_like(update, statement)
             case sql.SetDataType():
                 await DataTypeChange(update, statement).carry_out()
             case sql.StatementSequence(statements):

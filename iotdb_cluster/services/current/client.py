@@ -196,7 +196,7 @@ class CurrentClientService(ClientCalls[structs.TSStatus]):
         statement = self._statements.parsed(request.statement, session)
         if statement.is_query:
             return await self._query(statement, request.statement, request, session)
-        return structs.TSExecuteStatementResp(status=await self._carry_out(statement, session))
+        return structs.TSExecuteStatementResp(status=await self._carry_out(statement, session, request.statement))
 
     async def execute_batch(self, request: structs.TSExecuteBatchStatementReq, session: Session) -> structs.TSStatus:
         """Run all statements in order, even if some fail."""

@@ -138,4 +138,6 @@ def delete(reader: Reader) -> DeleteData:
             "For delete statement, where clause can only contain atomic expressions like : time > XXX, time <= XXX, "
             "or two atomic expressions connected by 'AND'"
         )
+    if paths_in(where):
+        problem = f'{problem.removesuffix(".")}. See "Remove values" in docs/corrections.md'
     reader.invalid(token, problem, is_literal=True)

@@ -6,7 +6,8 @@ from iotdb_cluster.sql.parse_error import shown
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.statements import Alteration, AlterTimeseries, StatementSequence
 from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS
-from iotdb_cluster.types.paths import node_of, series_path
+from iotdb_cluster.types.paths import node_of, nodes_of, series_path
+from iotdb_cluster.types.patterns import is_wildcard
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import (
@@ -214,6 +215,8 @@ def alter(reader: Reader) -> sql.Statement:
     path = reader.pattern()
     if reader.accept("SET", "DATA", "TYPE"):
         return sql.SetDataType(path, _type_name(reader))
+    if reader.accept("UPSERT", "LIKE"):
+        return _upsert_like(path, reader.pattern())
     action = Alteration[reader.expect_one_of(*Alteration.__members__)]
     match action:
         case Alteration.RENAME:
@@ -234,6 +237,18 @@ def alter(reader: Reader) -> sql.Statement:
                 labels[ALIAS] = reader.text_or_name()
             labels |= _tags_and_attributes(reader)
     return AlterTimeseries(path, action, tuple(labels.items()))
+
+
+def _upsert_like(target: str, source: str) -> sql.UpsertLike:
+    *above_target, target_end = nodes_of(target)
+    *above_source, source_end = nodes_of(source)
+    ends_fit = target_end == source_end or not (is_wildcard(target_end) or is_wildcard(source_end))
+    if not ends_fit or any(map(is_wildcard, above_target + above_source)):
+        raise_semantic_error(
+            "UPSERT LIKE needs two series, or two paths that end in the same wildcard and have no other one, "
+            "as in ALTER TIMESERIES root.plant.new.* UPSERT LIKE root.plant.old.*"
+        )
+    return sql.UpsertLike(target, source)
 
 
 # ---- times to live

@@ -74,6 +74,13 @@ def _statement(reader: Reader) -> Statement:
     return statement if reader.next.kind == "end" else reader.refuse("the end")
 
 
+def _explain_changes(reader: Reader) -> Statement:
+    query = select.query(reader)
+    if not query.into:
+        raise_semantic_error("EXPLAIN CHANGES needs a SELECT with INTO, because it compares the rows with the targets")
+    return ExplainQuery(query, counts_changes=True)
+
+
 # ---- administration
 
 
@@ -184,6 +191,7 @@ _OF_2020 = _table({
     "UNLINK": _without_effect("pattern", "FROM", "label"),
 })  # fmt: skip
 _ALL = _OF_2020 + _table({
+    "EXPLAIN CHANGES SELECT": _explain_changes,
     "CREATE STORAGE GROUP": schema.create_database,
     "CREATE ALIGNED TIMESERIES": schema.create_aligned,
     "DROP TIMESERIES": schema.delete_series,

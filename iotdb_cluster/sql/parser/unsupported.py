@@ -16,7 +16,9 @@ NO_FILE_COMMANDS = f"LOAD, UNLOAD, REMOVE and MOVE are not supported. {NO_TSFILE
 NO_RELOAD = "LOAD CONFIGURATION is not supported: settings are read when a node starts"
 
 _DROPPED = {
-    "UPDATE": "an INSERT with the same time overwrites a point",
+    "UPDATE": (
+        'an INSERT with the same time overwrites a point. For many, see "Correct a factor" in docs/corrections.md'
+    ),
     **dict.fromkeys(("DESCRIBE", "SHOW METADATA"), "SHOW TIMESERIES lists the series with their types"),
     **dict.fromkeys(("CREATE INDEX", "DROP INDEX"), "series need no index"),
     "LOAD TIMESERIES": "`iotdb-cluster import` reads CSV files",
@@ -54,9 +56,13 @@ _STATEMENTS = {
     ),
     rf"{_VERB} (SPACE|THROTTLE) QUOTA": "quotas are not supported: SET TTL limits how long a database keeps its points",
     rf"({_VERB}|CANCEL|PAUSE|RESUME) (ALL )?ARCHIVING": (
-        "archiving is not supported: save old points with `iotdb-cluster export`, and let SET TTL delete them"
+        "archiving is not supported: `iotdb-cluster export` saves old points. "
+        "A TTL also deletes points that were not saved, so export them before they reach its age"
     ),
     r"ALTER USER \S+ RENAME": "users cannot be renamed: create a new user with the same grants, and drop the old one",
+    r"ALTER (TIMESERIES|DEVICE|DATABASE|STORAGE GROUP) .* RENAME TO|RENAME": (
+        'a path cannot be renamed in place: see "Rename or move a device" in docs/corrections.md'
+    ),
     # Queries
     r"SHOW (TIMESERIES|DEVICES) (.* )?ORDER BY": "ORDER BY is not supported in SHOW: sort the rows in the client",
     r"EXPLAIN ANALYZE|(TRACING|DEBUG) SELECT": (

@@ -1,0 +1,114 @@
+"""The recipes of docs/corrections.md, word for word, beside a collector that stops only where the page says so."""
+
+import json
+import re
+
+import pytest
+from structlog.testing import capture_logs
+
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
+from tests.nodes.rig import CALM, new_nodes, one_node, running, wait_until_settled
+from tests.project.collector import Collector
+from tests.project.pages import FENCED, PROJECT, Reader, examples_of
+from tests.project.tagged_examples import tagged_examples
+
+PAGE = PROJECT / "docs" / "corrections.md"
+OLD, NEW = "root.plant.pmup", "root.plant.pump"
+MARCH_1, MARCH_5, MARCH_6 = (1_709_251_200_000 + days * 86_400_000 for days in (0, 4, 5))
+INSTRUCTIONS = {
+    "Switch the collectors to the new name": {"bar": "4.5", "running": "1"},
+    "Stop the collectors of this series": {"bar": "4.5"},
+    "Start the collectors with the new type": {"bar": "4.5", "running": "true"},
+}
+"""What the collector writes to the new device after each sentence."""
+
+
+def steps():
+    """The statements of each block after the sample data, with the text before that block."""
+    text = PAGE.read_text()
+    end = text.index("\n## ")
+    for block in FENCED.finditer(text, end):
+        if block[1] == "sql":
+            yield text[end : block.start()], block[3].splitlines()
+        end = block.end()
+
+
+def follow_the_page(session, collector):
+    for prose, statements in steps():
+        for sentence, values in INSTRUCTIONS.items():
+            if sentence in prose:
+                collector.switch(NEW, values)
+        for statement in statements * (2 if "You can repeat this block" in prose else 1):
+            rows = list(session.execute(statement) or ())
+            if statement.startswith("EXPLAIN CHANGES"):
+                assert {(0, 0)} == {row[2:] for row in rows}, statement
+            collector.wait_for_a_row()
+        if statements[0].startswith("CREATE DATABASE"):
+            # Somebody who begins again must not overwrite the saved copy.
+            with pytest.raises(RequestError, match="already"):
+                session.execute(statements[0])
+
+
+def labels_of(session, device):
+    with session.query(f"SHOW TIMESERIES {device}.*") as result:
+        places = [result.columns.index(name) for name in ("Alias", "Tags", "Attributes")]
+        return {row[0].removeprefix(device): [row[place] for place in places] for row in result}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("node_count", [1, 3])
+def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
+    with running(new_nodes(tmp_path, node_count, replica_num=min(node_count, 2), **CALM)) as nodes:
+        wait_until_settled(nodes)
+        with Session([nodes[0].client_address], dialect="current", time_zone="UTC") as session:
+            session.execute(f"CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM={node_count}")
+            session.execute_batch(["SET TTL TO root.plant INF", "SET TTL TO root.** 1d"])
+            session.execute_batch(examples_of(PAGE)[0].code.splitlines())
+            labels = labels_of(session, OLD)
+            collector = Collector(OLD, {"bar": "4.5", "running": "1"})
+            with collector.running(nodes[-1]), capture_logs() as logs:
+                follow_the_page(session, collector)
+
+            pressures = {MARCH_1: 3.5, MARCH_5: 2.5} | dict.fromkeys(collector.times["bar"], 4.5)
+            states = {MARCH_1: True, MARCH_5: False, MARCH_6: True} | dict.fromkeys(collector.times["running"], True)
+            assert list(pressures.items()) == list(session.query(f"SELECT bar FROM {NEW}"))
+            assert list(states.items()) == list(session.query(f"SELECT running FROM {NEW}"))
+            assert labels == labels_of(session, NEW)
+            assert [NEW] == [row[0] for row in session.query("SHOW DEVICES")]
+
+    (tmp_path / "journal").write_text("\n".join(json.dumps(line, default=str) for line in logs))
+    (search,) = tagged_examples(PAGE, "audit")
+    found = Reader(tmp_path, {"journalctl -u iotdb-cluster -o cat": "cat journal"}, {}).run(search)
+    deletions = {statement for _, statements in steps() for statement in statements if statement.startswith("DELETE")}
+    assert deletions <= {json.loads(line)["statement"] for line in found.splitlines()}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with one_node(tmp_path_factory.mktemp("corrections")) as started:
+        with Session([started.client_address], dialect="current") as session:
+            session.execute_batch(examples_of(PAGE)[0].code.splitlines())
+        yield started
+
+
+@pytest.mark.parametrize("dialect", ["current", "2020"])
+@pytest.mark.parametrize(
+    ("statement", "heading"),
+    [
+        (f"ALTER TIMESERIES {OLD}.bar RENAME TO {NEW}.bar", "Rename or move a device"),
+        (f"ALTER TIMESERIES {OLD}.bar RENAME TO psi", "Rename or move a device"),
+        (f"ALTER DEVICE {OLD} RENAME TO {NEW}", "Rename or move a device"),
+        ("ALTER DATABASE root.plant RENAME TO root.works", "Rename or move a device"),
+        (f"RENAME TIMESERIES {OLD}.bar TO {NEW}.bar", "Rename or move a device"),
+        (f"UPDATE {OLD} SET bar = bar * 10", "Correct a factor"),
+        (f"SELECT bar * 10 INTO {OLD}(bar) FROM {OLD}", "Correct a factor"),
+        (f"DELETE FROM {OLD}.bar WHERE bar = -9999", "Remove values"),
+        (f"ALTER TIMESERIES {OLD}.bar SET DATA TYPE TEXT", "Change a type"),
+    ],
+)
+def test_an_error_names_its_recipe(node, dialect, statement, heading):
+    citation = re.escape(f'"{heading}" in docs/{PAGE.name}')
+    with Session([node.client_address], dialect=dialect) as session, pytest.raises(RequestError, match=citation):
+        session.execute(statement)
+    assert f"\n## {heading}\n" in PAGE.read_text()
