@@ -202,7 +202,10 @@ class Archive:
         try:
             verify_file(self.place.disk, path_of(file), file)
         except Corruption as damage:
-            way_out = "delete it; the next backup copies it again if the cluster still has it"
+            way_out = (
+                "move it out of the backup, and keep it, because it may be the only copy of its points. "
+                "The next backup copies it again if the cluster still has it"
+            )
             where = f"{self.place.name}/{damage.path}"
             raise Corruption(where, damage.offset, damage.what, way_out) from damage
 

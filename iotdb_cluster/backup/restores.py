@@ -182,7 +182,7 @@ def _ways_around(state: MetaState, path: str, target: str) -> str:
     writers = [query.name for query in state.continuous_queries.queries if overlap(query.writes, [target + BELOW])]
     if writers:
         return f"The continuous query {writers[0]} writes to it, and creates it again after a DROP. {ways}"
-    return f"{ways}. You can also choose others with --database, or drop it first"
+    return f"{ways}. You can also choose others with --database"
 
 
 def _twins(parts: Sequence[Part]) -> Iterator[tuple[str, str]]:

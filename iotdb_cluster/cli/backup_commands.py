@@ -198,7 +198,7 @@ def restore(
                 is_complete = command.run(bar)
             if not is_complete:
                 raise CommandRefused(
-                    "some points do not fit their series. To get them, delete these series and repeat the merge, or "
+                    "some points do not fit their series. To get them, "
                     "restore beside the database with --as and without --merge"
                 )
             return

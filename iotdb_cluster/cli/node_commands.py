@@ -109,7 +109,7 @@ def init(
         if hosts and _has_started(single_conf()):
             lines.append(
                 f"note: this is a new, empty cluster. To keep the data and the passwords of {single_conf().parent}, "
-                "delete these files, and pass --join"
+                "leave that directory as it is, delete only the files that this command has written, and pass --join"
             )
     say("\n".join(lines))
 

@@ -106,7 +106,7 @@ class PurgeController:
                 group=group,
                 dropped=leftover.path,
                 living=list(leftover.living),
-                way_out="backups lack the rows in it: export the living databases, drop them, and import them",
+                way_out='backups lack the rows in it: see "Dropping a database" in docs/older-releases.md',
             )
 
     def _led_groups(self) -> list[DataGroupMember]:

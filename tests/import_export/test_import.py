@@ -128,16 +128,13 @@ def test_a_series_that_is_there_with_another_type_is_named_with_the_way_out(run:
     assert (
         "new.csv, line 4, column 'root.there.d.x': '20.5' is not of type INT64, "
         "the type of root.there.d.x in the cluster. "
-        "To change the type, export the series, remove it with its data by 'DELETE TIMESERIES root.there.d.x', "
-        "and import the export again with --types. "
+        "'ALTER TIMESERIES root.there.d.x SET DATA TYPE DOUBLE' widens the series, and keeps its points. "
         "Nothing was written; --bad-rows FILE sets such rows aside"
     ) in str(refused.exception)
     refused = run("import", "new.csv", "--types", "x=DOUBLE")
-    assert "root.there.d.x is INT64 in the cluster, not DOUBLE. To change the type, export" in str(refused.exception)
+    assert "root.there.d.x is INT64 in the cluster, not DOUBLE. 'ALTER TIMESERIES" in str(refused.exception)
     assert 1 == len(rows(run, "SELECT x FROM root.there.d"))
-    run("export", "root.there.d.x", "kept.csv")
-    assert 0 == run("sql", "-e", "DELETE TIMESERIES root.there.d.x").exit_code
-    assert "1 point\n" == run("import", "kept.csv", "--types", "x=DOUBLE").stdout
+    assert 0 == run("sql", "-e", "ALTER TIMESERIES root.there.d.x SET DATA TYPE DOUBLE").exit_code
     assert "3 points\n" == run("import", "new.csv").stdout
 
 

@@ -16,6 +16,7 @@ from iotdb_cluster.import_export.importer.survey import ColumnSurvey, Survey
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types.paths import name_of, path_above, split_series
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import can_widen
 
 _WIDTH = ("BOOLEAN", "INT32", "DATE", "FLOAT", "DOUBLE", "INT64", "TIMESTAMP", "TEXT", "STRING", "BLOB")
 """If files differ, the later type is tried. A value that does not fit is refused."""
@@ -84,25 +85,26 @@ class SeriesTypes:
                 f"; --types '{shown(column.heading)}={own}' would hold all values" if own not in ("", "TEXT") else ""
             )
             return given or (self._detected.get(series, "") if kinds else ""), wider
+        advice = _type_change(series, there, given or own)
         if kinds and given and STORED_AS[given] is not there:
             problem = (
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} in the cluster, not {given}"
             )
-            self.problems.append(f"{problem}. {_removal_of(series)}")
+            self.problems.append(f"{problem}. {advice}")
         if own == "INT64" and kinds & kind.BEYOND_DOUBLE and there in DECIMALS and not given:
             self.problems.append(
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} and would round its integers "
-                f"beyond 2^53; --types '{shown(column.heading)}={there.name}' accepts that. {_removal_of(series)}"
+                f"beyond 2^53; --types '{shown(column.heading)}={there.name}' accepts that. {advice}"
             )
         has_gaps_in_numbers = own in ("DOUBLE", "INT64") and kinds & kind.MARK
         if there is DataType.TEXT and has_gaps_in_numbers and survey.reader.layout.no_value and not given:
             self.problems.append(
                 f"column '{shown(column.heading)}': {path_text(series)} is TEXT in the cluster, where --null has no "
-                f"effect; --types '{shown(column.heading)}=TEXT' accepts that. {_removal_of(series)}"
+                f"effect; --types '{shown(column.heading)}=TEXT' accepts that. {advice}"
             )
         is_same = column.declared and STORED_AS[column.declared] is there
         name = given or (column.declared if is_same else there.name)
-        return name, f", the type of {path_text(series)} in the cluster. {_removal_of(series)}"
+        return name, f", the type of {path_text(series)} in the cluster. {advice}"
 
     def _decimal(self, layout: Layout, column: ValueColumn, found: ColumnSurvey, kinds: int, in_file: set[str]) -> str:
         """The decimal mark of a series. If its numbers are all like 1.002, the other columns must agree on one."""
@@ -205,8 +207,8 @@ def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType
     return found
 
 
-def _removal_of(series: str) -> str:
-    return (
-        f"To change the type, export the series, remove it with its data by 'DELETE TIMESERIES {path_text(series)}', "
-        "and import the export again with --types"
-    )
+def _type_change(series: str, present: DataType, wanted: str) -> str:
+    """The advice for a series that does not take values of the wanted type."""
+    if wanted in DataType.__members__ and can_widen(present, DataType[wanted]):
+        return f"'ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}' widens the series, and keeps its points"
+    return 'For another type, see "Change a type" in docs/corrections.md'

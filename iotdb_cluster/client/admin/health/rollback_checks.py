@@ -38,10 +38,14 @@ def database_unknown(survey: Survey) -> Iterator[Finding]:
     )
     report = survey.newest
     for path in report.unknown_databases:
-        loss = " That also deletes the present database of this name." if path in report.databases else ""
+        precaution = "Keep the snapshots, which may have the only copy of its points."
+        if path in report.databases:
+            precaution += (
+                " A DROP also deletes the present database of this name, so first stop its writers, and back it up."
+            )
         yield about_cluster(
-            f"A data group holds a database {path} {cause}. To free it, run DROP DATABASE {current_path_text(path)}."
-            f"{loss}"
+            f"A data group holds a database {path} {cause}. {precaution} "
+            f"To free the name, run DROP DATABASE {current_path_text(path)}."
         )
     # A report for a user, or for no login at all, leaves out the databases that they may not see.
     for _ in range(report.unknown_database_count - len(report.unknown_databases)):
