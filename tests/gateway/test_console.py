@@ -28,6 +28,7 @@ pytestmark = [pytest.mark.process, pytest.mark.skipif(CHROMIUM is None, reason="
 Visit = Callable[..., Page]
 DEADLINE_MS = 60_000
 BEGIN = 1_700_000_000_000  # 2023-11-14 22:13:20 UTC
+HOUR_MS = 3_600_000
 expect.set_options(timeout=DEADLINE_MS)
 
 
@@ -262,7 +263,7 @@ def painted(page: Page, panel: int) -> list[bool]:
 
 
 @pytest.mark.parametrize("count", [100, pytest.param(3_000, marks=pytest.mark.long)], ids=["raw points", "windows"])
-def test_lines_and_bands_break_at_an_outage_until_they_are_joined(
+def test_lines_and_bands_break_at_an_outage_until_their_values_are_held(
     visit: Visit, http: Http, session: Session, database: str, count: int
 ) -> None:
     device, times = f"root.{database}.freezer", [BEGIN + 60_000 * at for at in range(3 * count)]
@@ -275,14 +276,156 @@ def test_lines_and_bands_break_at_an_outage_until_they_are_joined(
     expect(page.locator(".panel .keys")).to_have_text(["insidewall", "state"])
     broken = [True, False, False, True]
     assert [broken, broken] == [painted(page, 0), painted(page, 1)]
-    expect(page.get_by_role("button", name="Join gaps")).to_have_count(2)
-    page.get_by_role("button", name="Join gaps of state").click()
+    page.get_by_role("button", name="Hold values of state").click()
     page.reload()
     expect(page.locator(".panel")).to_have_count(2)
     assert [broken, [True] * 4] == [painted(page, 0), painted(page, 1)]
-    page.get_by_role("button", name="Join gaps of inside").click()
+    page.get_by_role("button", name="Hold values of inside").click()
     expect(page.locator(".chart.busy")).to_have_count(0)
     assert [True] * 4 == painted(page, 0)
+
+
+def hours(first: int, last: int) -> str:
+    """The part of an address for a range, in hours after `BEGIN`."""
+    ends = [datetime.fromtimestamp(BEGIN / 1000 + 3_600 * hour, UTC) for hour in (first, last)]
+    return f"&from={ends[0]:%FT%TZ}&to={ends[1]:%FT%TZ}"
+
+
+def green_at(page: Page, share: float, panel: int = 0) -> list[float]:
+    """The heights at which a panel is clearly green, near a share of its width. The bottom is 0, and the top is 1."""
+    script = """(panel, share) => {
+        const { offsetLeft, offsetTop, offsetWidth, offsetHeight } = panel.querySelector(".u-over");
+        const context = panel.querySelector("canvas").getContext("2d");
+        const left = offsetLeft + share * offsetWidth - 5;
+        return [...Array(offsetHeight).keys()].filter((row) => {
+            const { data } = context.getImageData(left, offsetTop + row, 10, 1);
+            return data.some((red, at) => at % 4 === 0 && data[at + 3] > 70 && data[at + 1] - red > 60);
+        }).map((row) => 1 - row / offsetHeight);
+    }"""
+    return sorted({round(height, 1) for height in page.locator(".panel").nth(panel).evaluate(script, share)})
+
+
+def point_at(page: Page, share: float, pixels: int = 0) -> Locator:
+    """Moves the pointer to a share of the first panel's width and some pixels further. Returns the tip's values."""
+    box = page.locator(".u-over").first.bounding_box()
+    assert box is not None
+    page.mouse.move(box["x"] + share * box["width"] + pixels, box["y"] + 10)
+    return page.locator(".tip strong")
+
+
+@pytest.mark.parametrize("count", [1, 2_000], ids=["raw points", "windows"])
+def test_held_values_are_steps_from_the_value_before_the_range_with_a_weighted_mean(
+    visit: Visit, http: Http, session: Session, database: str, count: int
+) -> None:
+    device = f"root.{database}.oven"
+    points = {BEGIN - 1_000 * HOUR_MS: 300, BEGIN + 4 * HOUR_MS + 36_000: 100, BEGIN + 16 * HOUR_MS: 200}
+    points |= {BEGIN + 4 * HOUR_MS + at: 200 for at in range(count)}
+    session.insert_tablet(device, ["target"], ["INT64"], list(points), [list(points.values())])
+    page = visit(http, chart_of(device, "target") + f"&limits=0:500:{device}.target" + hours(0, 20))
+    page.get_by_role("button", name="Hold values").click()
+    summary = page.locator(".legend td.number")
+    expect(summary).to_have_text([str(count + 2), "100", "160.05", "300"])
+    assert [[0.6], [0.2], [0.2], [0.4]] == [green_at(page, share) for share in (0.1, 0.3, 0.7, 0.9)]
+    expect(point_at(page, 0.7)).to_have_text("100")
+
+    page.goto(http.url + chart_of(device, "target") + hours(18, 20))
+    expect(page.get_by_role("status")).to_contain_text("no points in this range")
+    page.get_by_role("button", name="Hold values").click()
+    expect(summary).to_have_text(["0", "200", "200", "200"])
+    expect(page.get_by_role("status")).to_have_count(0)
+    assert [True] * 4 == painted(page, 0)
+
+
+def test_no_value_holds_before_the_first_point_or_in_the_future(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device = f"root.{database}.oven"
+    now = (time_ns() // 1_000_000 - BEGIN) // HOUR_MS
+    session.insert_tablet(device, ["ticks"], ["INT64"], [BEGIN + (now - 50) * HOUR_MS], [[2**53 + 1]])
+    page = visit(http, chart_of(device, "ticks") + f"&join={device}.ticks" + hours(now - 100, now + 40))
+    expect(counts(page)).to_have_text(["1"])
+    assert [False, True, True, False] == painted(page, 0)
+    page.get_by_label("From").fill("now-1h")
+    page.keyboard.press("Enter")
+    expect(counts(page)).to_have_text(["0"])
+    expect(point_at(page, 0.01)).to_have_text("9,007,199,254,740,993")
+
+
+def test_an_axis_is_set_by_hand_and_survives_a_reload(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device = f"root.{database}.hall"
+    times = [BEGIN + 60_000 * at for at in range(60)]
+    columns = [[18.0] * 30 + [-9999.0] + [26.0] * 29, [35.0] * 60]
+    session.insert_tablet(device, ["air", "roof"], ["DOUBLE"] * 2, times, columns)
+    page = visit(http, chart_of(device, "air", "roof"))
+    page.get_by_role("button", name="Axis of air").click()
+    page.get_by_label("Minimum").fill("10")
+    page.get_by_label("Maximum").fill("3")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("alert")).to_contain_text("cannot go from 10 to 3")
+    page.get_by_label("Maximum").fill("30")
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("button", name="Axis of air")).to_be_focused()
+    page.reload()
+    # The limits of one series must not hide another.
+    expect(page.locator(".panel .keys")).to_have_text(["airsome values lie beyond the axis", "roof"])
+    assert [[0.4], [0.8]] == [green_at(page, 0.2), green_at(page, 0.8)]
+    page.get_by_role("button", name="Axis of air").click()
+    page.get_by_label("Maximum").fill("")
+    page.keyboard.press("Enter")
+    expect(page.locator(".panel")).to_have_count(1)
+    page.get_by_role("button", name="Axis of air").click()
+    page.get_by_role("button", name="Automatic").click()
+    expect(page.locator(".panel .keys")).to_have_text(["air", "roof"])
+    assert "limits" not in page.url
+
+
+def test_a_trip_of_one_second_shows_in_three_days(visit: Visit, http: Http, session: Session, database: str) -> None:
+    device = f"root.{database}.`pump 1`"
+    trips = [at == 36 * 3_600 for at in range(72 * 3_600)]
+    columns = {
+        "tripped": trips,
+        "closed": [not trip for trip in trips],
+        "state": ["fault" if trip else "running" for trip in trips],
+        "bit": [int(trip) for trip in trips],
+    }
+    times = [BEGIN + 1_000 * at for at in range(len(trips))]
+    session.insert_tablet(device, list(columns), ["BOOLEAN", "BOOLEAN", "TEXT", "INT32"], times, list(columns.values()))
+    page = visit(http, chart_of(device, "tripped", "closed", "state") + hours(0, 72))
+    expect(page.locator(".band")).to_have_count(3)
+    assert [False, True, False] == [0.5 in green_at(page, share) for share in (0.4, 0.5, 0.6)]
+    assert ["true", "false", "fault"] in [point_at(page, 0.5, pixels).all_inner_texts() for pixels in range(-3, 6)]
+    page.goto(http.url + chart_of(device, "bit") + hours(0, 72))
+    expect(page.locator(".panel .keys")).to_have_text(["bit"])
+    assert 0.7 in green_at(page, 0.5)
+
+
+def test_a_chattering_switch_shows_both_states_and_a_nan_ends_a_step(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device = f"root.{database}.valve"
+    times = [BEGIN + 1_000 * at for at in range(7_200)]
+    session.insert_tablet(device, ["open"], ["BOOLEAN"], times, [[True, False] * 3_600])
+    session.insert_tablet(device, ["target"], ["DOUBLE"], times[::2_400], [[1.0, float("nan"), 2.0]])
+    page = visit(http, chart_of(device, "open") + hours(0, 2))
+    expect(counts(page)).to_have_text(["7200"])
+    assert {0.8} == {0.2, 0.8} & set(green_at(page, 0.5))
+    page.goto(http.url + chart_of(device, "target") + f"&join={device}.target" + hours(0, 2))
+    expect(counts(page)).to_have_text(["3"])
+    assert [True, False, False, True] == painted(page, 0)
+
+
+def test_the_search_shows_the_alias_or_description_that_matched(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    session.insert_row(f"root.{database}.plc", BEGIN, ["TT101", "TT102"], [1.5, 2.5])
+    labels = "ALIAS=inlet ATTRIBUTES(description='Water <b>before</b> the boiler')"
+    assert {} == http.post("/api/sql", f"ALTER TIMESERIES root.{database}.plc.TT101 UPSERT {labels}").json
+    page = visit(http, chart_of(f"root.{database}.plc", "TT102"))
+    find(page, f"{database}. boiler inlet", "TT").click()
+    expect(page.locator(".tree .about")).to_have_text("inlet · Water <b>before</b> the boiler")
+    expect(page.locator(".legend .name")).to_contain_text(["TT102", "TT101"])
 
 
 def test_the_console_finds_the_same_outages_as_the_terminal(visit: Visit, http: Http) -> None:

@@ -70,6 +70,31 @@ def test_a_search_finds_every_word_in_any_case(http: Http, session: Session, dat
     assert [] == search("oven press")
 
 
+def test_a_search_finds_aliases_tags_and_attributes(http: Http, session: Session, database: str) -> None:
+    device = f"root.{database}.plc"
+    session.insert_row(device, 1, ["TT101", "TT102"], [1.5, 2.5])
+    labels = """ALIAS=`inlet 1` TAGS(hall='north') ATTRIBUTES(description='Öl in the 2" pipe')"""
+    assert {} == http.post("/api/sql", f"ALTER TIMESERIES {device}.TT101 UPSERT {labels}").json
+
+    def search(text: str) -> dict[str, list[str]]:
+        rows = http.get("/api/search", text=f"{device} {text}").json["rows"]
+        return {row["names"][-1]: row["labels"] for row in rows}
+
+    assert {"TT101": ["inlet 1"]} == search("INLET")
+    assert {"TT101": ["north", 'Öl in the 2" pipe']} == search('öl 2" north tt1')
+    assert {"TT101": [], "TT102": []} == search("tt1")
+    assert {} == search("description") == search("inlet tt102")
+
+
+@pytest.mark.parametrize("dialect", ["current", "2020"])
+def test_the_search_spells_names_like_the_tree(http: Http, session: Session, database: str, dialect: str) -> None:
+    device = f"root.{database}.d"
+    odd = ["`a.b`", "`a``b`", "`12`", "`time`", "`a b`", '`"q"`', "a-b", "z"]
+    session.insert_row(device, 1, odd, [1.5] * len(odd))
+    found = http.get("/api/search", text=device, headers={**ROOT, "Sql": dialect}).json
+    assert sorted(names(http.get("/api/tree", parent=device).json)) == sorted(names(found))
+
+
 def test_a_large_result_is_cut_and_says_so(http: Http, session: Session, database: str) -> None:
     session.insert_tablet(f"root.{database}.d", ["s"], ["INT32"], [1, 2, 3], [[4, 5, 6]])
     cut, whole = (http.post("/api/sql", f"SELECT s FROM root.{database}.d", limit=limit).json for limit in "23")

@@ -2,10 +2,12 @@
 // Strings and booleans are bands of states.
 //
 // A track has `label`, `color`, `times` in the cluster's unit, `values`, and the `outages` at which it breaks. A line may
-// have a `unit`, and a line of means has `least` and `greatest`.
-// A band has `isStates`, and may have the state `before` its first point and the time of its `last` point.
+// have a `unit` and the `limits` of its axis, and a line of means has `least` and `greatest`.
+// A band has `isStates`, and a line of steps has `isHeld`. Both may have the value `before` their first point, and the
+// `last` time at which their value is known.
 
 import { toMs, toNs } from "./api.js";
+import { AUTOMATIC, limitedExtent, scaleOf } from "./axis.js";
 import { h, number, time } from "./dom.js";
 import { withoutOutages } from "./outages.js";
 
@@ -19,6 +21,10 @@ const LEAST_SHARE = 0.2;
 const LEAST_SHARE_OF_SAME_NAME = 0.02;
 // With this mode of uPlot.join, a gap in a line also covers the times that only other lines have.
 const NULL_EXPAND = 2;
+const DOTS_MAX = 60;
+// A state is drawn at least this many pixels wide.
+const LEAST_STATE_WIDTH = 3;
+const LANES_MAX = 4;
 const BAND_HEIGHT = 26;
 const TIME_AXIS_HEIGHT = 40;
 const FONT = "12px system-ui, sans-serif";
@@ -67,7 +73,7 @@ export class Chart {
 
   show(tracks, range, isOneAxis = false) {
     if (this.plots.some((plot) => plot.select.width)) return; // A new chart would end the selection. The next refresh shows newer points.
-    this.shown = { range, isOneAxis, tracks: tracks.map((track) => ({ ...track, seconds: track.times.map((at) => toMs(at) / 1000), ...(track.isStates ? {} : extent(track)) })) };
+    this.shown = { range, isOneAxis, tracks: tracks.map((track) => prepared(track, range)) };
     this.draw();
   }
 
@@ -95,23 +101,29 @@ export class Chart {
     const [{ isStates, isSampled }] = tracks;
     const keys = tracks.map((track) => h("span", {}, dot(track.color), track.label));
     const units = new Set(tracks.map(({ unit }) => unit).filter(Boolean));
+    const scale = isStates ? { range: [0, 1] } : scaleOf(tracks);
+    const isCutOff = !isStates && "range" in scale && tracks.some(({ extent }) => extent.low < scale.range[0] || extent.high > scale.range[1]);
     const place = h("div", { class: isStates ? "panel band" : "panel" },
       h("div", { class: "head" },
         h("span", { class: "unit", style: { "min-width": `${indent}px` } }, isStates ? "" : [...units].join(", ")),
-        h("div", { class: "keys" }, keys, isSampled && h("small", {}, "sampled: zoom in to see every change"))));
+        h("div", { class: "keys" }, keys,
+          isSampled && h("small", {}, "zoom in to see every change at its exact time"),
+          isCutOff && h("small", {}, "some values lie beyond the axis"))));
     this.panels.append(place);
     const axis = { stroke: cssColor("--muted"), grid: { show: !isStates, stroke: cssColor("--line"), width: 1 }, ticks: { show: false }, font: FONT };
+    // The marker of the cursor jumps to the nearest point, which may not be the one that holds.
+    const marker = tracks.some(({ isHeld }) => isHeld) ? { show: false } : { size: 7 };
     const padding = isStates ? 0 : 7;
     const plot = new uPlot({
       width: this.width, height: height + (hasTimeAxis ? TIME_AXIS_HEIGHT : 0), series: [{}, ...series], bands,
       padding: [padding, 14, hasTimeAxis ? 0 : padding, isStates ? indent : 0],
       legend: { show: false },
-      scales: { x: { range: [range.from / 1000, range.to / 1000] }, ...(isStates ? { y: { range: [0, 1] } } : {}) },
+      scales: { x: { range: [range.from / 1000, range.to / 1000] }, y: scale },
       axes: [
         { ...axis, space: 68, size: hasTimeAxis ? TIME_AXIS_HEIGHT : 0, values: hasTimeAxis ? TIMES : (_, ticks) => ticks.map(() => "") },
         { ...axis, show: !isStates, size: indent, space: 26, values: (_, ticks) => ticks.map(tick) },
       ],
-      cursor: { y: false, drag: { x: true, y: false, setScale: false }, points: { size: 7 }, sync: { key: "chart", filters: { pub: (type) => type === "mousemove" } } },
+      cursor: { y: false, drag: { x: true, y: false, setScale: false }, points: marker, sync: { key: "chart", filters: { pub: (type) => type === "mousemove" } } },
       hooks: {
         draw: draw ? [draw] : [],
         setSelect: [() => {
@@ -121,7 +133,7 @@ export class Chart {
         }],
       },
     }, data, place);
-    plot.over.addEventListener("mousemove", (event) => this.showTip(plot, event));
+    plot.over.addEventListener("mousemove", (event) => this.showTip(plot, tracks, event));
     this.plots.push(plot);
   }
 
@@ -141,12 +153,16 @@ export class Chart {
       const all = runsOf(track, range).map((each) => ({ ...each, left: x(each.from), width: x(each.to) - x(each.from) }));
       ctx.save();
       Object.assign(ctx, { font: FONT.replace("12", 12 * uPlot.pxRatio), textAlign: "left", textBaseline: "middle" });
-      // Short states are drawn last, and at least two pixels wide, so that long ones do not hide them.
-      for (const { state, left, width, isAssumed } of all.sort((a, b) => b.width - a.width)) {
-        if (isAssumed && !width) continue;
+      const leastWidth = LEAST_STATE_WIDTH * uPlot.pxRatio;
+      for (const { state, left, width, isAssumed, lane = 0, lanes = 1 } of inDrawingOrder(withLanes(all, leastWidth), ({ width }) => width <= leastWidth)) {
+        if (isAssumed && width <= leastWidth) continue;
         const color = this.stateColor(track, state);
+        const height = bbox.height / lanes;
+        const box = [left, bbox.top + lane * height, Math.max(leastWidth, width - uPlot.pxRatio), height];
         ctx.fillStyle = color + (isAssumed ? "22" : color === GREY ? "44" : width < 6 ? "" : "99");
-        ctx.fillRect(left, bbox.top, Math.max(2 * uPlot.pxRatio, width - uPlot.pxRatio), bbox.height);
+        // The colours are translucent, so a short "off" would vanish on top of a long "on".
+        ctx.clearRect(...box);
+        ctx.fillRect(...box);
         ctx.fillStyle = cssColor("--text");
         if (!isAssumed && width > 20) ctx.fillText(fitted(ctx, String(state), width - 10 * uPlot.pxRatio), left + 5 * uPlot.pxRatio, bbox.top + bbox.height / 2 + 1);
       }
@@ -155,31 +171,37 @@ export class Chart {
     return { data: [[range.from / 1000, range.to / 1000], [null, null]], series: [{}], draw };
   }
 
-  // The values at the point of any line that is nearest to the pointer, and the states at the pointer.
-  showTip(plot, event) {
+  // The values at the point of any line that is nearest to the pointer, and the states and held values at that time.
+  // Over a band or steps, the time is that of the pointer.
+  showTip(plot, panelTracks, event) {
     const { tracks } = this.shown;
     const pointer = plot.posToVal(event.clientX - plot.over.getBoundingClientRect().left, "x");
-    const lines = tracks.filter((track) => !track.isStates && track.seconds.length).map((track) => ({ track, at: nearest(track.seconds, pointer) }));
+    const lines = tracks.filter((track) => !track.isStates && !track.isHeld && track.seconds.length).map((track) => ({ track, at: nearest(track.seconds, pointer) }));
     const secondsOf = ({ track, at }) => track.seconds[at];
     const [closest] = lines.toSorted((a, b) => Math.abs(secondsOf(a) - pointer) - Math.abs(secondsOf(b) - pointer));
-    const isOnBand = plot.root.closest(".band") || !closest;
-    const moment = isOnBand ? pointer : secondsOf(closest);
+    const followsPointer = panelTracks.some(({ isStates, isHeld }) => isStates || isHeld) || !closest;
+    const moment = followsPointer ? pointer : secondsOf(closest);
     const reach = plot.posToVal(6, "x") - plot.posToVal(0, "x");
+    const shortest = plot.posToVal(LEAST_STATE_WIDTH, "x") - plot.posToVal(0, "x");
     const row = (color, label, value, note) => h("div", {}, dot(color), h("span", {}, label), h("small", {}, note), h("strong", {}, value));
+    const near = lines.filter((line) => Math.abs(secondsOf(line) - moment) <= reach);
+    const held = tracks
+      .filter(({ isHeld, isStates, seconds }) => isHeld && !isStates && seconds[0] <= moment && moment <= seconds.at(-1))
+      .map((track) => ({ track, at: track.seconds.findLastIndex((second) => second <= moment) }));
     const rows = [
-      ...lines.filter((line) => Math.abs(secondsOf(line) - moment) <= reach && line.track.values[line.at] !== null).map(({ track, at }) => {
+      ...[...near, ...held].filter(({ track, at }) => track.values[at] !== null).map(({ track, at }) => {
         const value = track.values[at];
         const withUnit = (text) => (track.unit ? `${text} ${track.unit}` : text);
         if (!track.least) return row(track.color, track.label, withUnit(typeof value === "bigint" ? number(value) : String(value)));
         return row(track.color, track.label, withUnit(number(value)), track.least[at] === track.greatest[at] ? "" : `${number(track.least[at])} – ${number(track.greatest[at])}`);
       }),
       ...tracks.filter((track) => track.isStates).flatMap((track) => {
-        const found = runsOf(track, this.shown.range).findLast(({ from, to }) => from <= moment && moment <= to);
+        const found = runAt(runsOf(track, this.shown.range), moment, plot.root.closest(".band") ? shortest : 0);
         if (found) return [row(this.stateColor(track, found.state), track.label, String(found.state), found.isAssumed ? "last known" : "")];
         return track.outages.some(({ from, to }) => from < moment * 1000 && moment * 1000 < to) ? [row(GREY, track.label, "no points")] : [];
       }),
     ];
-    const ns = isOnBand ? BigInt(Math.round(reach > 1 ? Math.round(pointer) * 1000 : pointer * 1000)) * 1000000n : toNs(closest.track.times[closest.at]);
+    const ns = followsPointer ? BigInt(Math.round(reach > 1 ? Math.round(pointer) * 1000 : pointer * 1000)) * 1000000n : toNs(closest.track.times[closest.at]);
     this.tip.hidden = !rows.length;
     this.tip.replaceChildren(h("b", {}, time(ns)), ...rows);
     const box = this.element.getBoundingClientRect();
@@ -201,17 +223,41 @@ function nearest(sorted, value) {
   return value - sorted[after - 1] < sorted[after] - value ? after - 1 : after;
 }
 
-function extent(track) {
+// Adds the `seconds` of a track. A line also gets the `extent` of its values, and `low` and `high` for its axis.
+function prepared(track, range) {
+  const timed = { ...track, seconds: track.times.map((at) => toMs(at) / 1000) };
+  if (track.isStates) return timed;
+  const line = track.isHeld ? withHeldEnds(timed, range) : timed;
+  const extent = extentOf(line);
+  const limits = track.limits ?? AUTOMATIC;
+  return { ...line, pointSeconds: timed.seconds, extent, limits, ...limitedExtent(extent, limits) };
+}
+
+// Extends steps to both ends of the range, as far as a value holds there.
+function withHeldEnds(track, range) {
+  const { seconds, before = null, last = range.to } = track;
+  const from = range.from / 1000;
+  const to = Math.min(last, range.to) / 1000;
+  const head = before !== null && from < (seconds[0] ?? to) ? [from] : [];
+  const tail = (seconds.at(-1) ?? head[0] ?? to) < to ? [to] : [];
+  const extended = (column) => column && [...head.map(() => before), ...column, ...tail.map(() => column.at(-1) ?? before)];
+  return { ...track, seconds: [...head, ...seconds, ...tail], values: extended(track.values), least: extended(track.least), greatest: extended(track.greatest) };
+}
+
+function extentOf(track) {
   const all = finite([...(track.least ?? track.values), ...(track.greatest ?? [])]).filter((value) => value !== null);
   return { low: all.reduce((a, b) => Math.min(a, b), Infinity), high: all.reduce((a, b) => Math.max(a, b), -Infinity) };
 }
 
-// Groups lines of the same unit so that none of them looks flat beside another.
+// Groups lines of the same unit so that none of them looks flat beside another, or is cut off by the limits of another.
 function byMagnitude(lines) {
   const groups = [];
   const fits = (all) => {
     const tracks = all.filter(({ low, high }) => low <= high);
-    const span = Math.max(...tracks.map(({ high }) => high)) - Math.min(...tracks.map(({ low }) => low));
+    const bottom = Math.min(...tracks.map(({ low }) => low));
+    const top = Math.max(...tracks.map(({ high }) => high));
+    if (tracks.some(({ limits }) => (limits.min ?? bottom) > bottom || (limits.max ?? top) < top)) return false;
+    const span = top - bottom;
     const share = new Set(tracks.map(({ label }) => label.split(/[./] ?/).at(-1))).size === 1 ? LEAST_SHARE_OF_SAME_NAME : LEAST_SHARE;
     // A constant, such as a set point, is flat in any panel.
     return tracks.every(({ low, high }) => (high - low || Math.abs(high) || span) >= share * span);
@@ -227,17 +273,20 @@ function byMagnitude(lines) {
 function linePanel(tracks) {
   const series = [];
   const bands = [];
-  const hidden = { stroke: "transparent", points: { show: false } };
   const tables = tracks.map((track) => {
     const columns = track.least ? [track.values, track.greatest, track.least] : [track.values];
     const table = withGaps(track, columns.map(finite));
     const [times, values] = table;
     // A point between two gaps has no line, so it needs a dot.
-    const alone = new Set(times.filter((_, at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null));
-    const filter = (plot, _, show) => (show ? null : plot.data[0].flatMap((seconds, at) => (alone.has(seconds) ? [at] : [])));
-    series.push({ stroke: track.color, width: 1.6, points: { show: !track.least && values.length <= 60, size: 5, fill: track.color, filter } });
+    const alone = times.filter((_, at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null);
+    const dotted = new Set(!track.least && values.length <= DOTS_MAX ? track.pointSeconds : alone);
+    const filter = (plot) => plot.data[0].flatMap((seconds, at) => (dotted.has(seconds) && seconds >= plot.scales.x.min && seconds <= plot.scales.x.max ? [at] : []));
+    const paths = track.isHeld ? uPlot.paths.stepped({ align: 1 }) : uPlot.paths.linear();
+    series.push({ paths, stroke: track.color, width: 1.6, points: { show: false, size: 5, fill: track.color, filter } });
     if (!track.least) return table;
-    series.push({ ...hidden }, { ...hidden });
+    // Without an outline, a spike within one window would be too faint to see.
+    const outline = () => ({ paths, stroke: `${track.color}70`, width: 1, points: { show: false } });
+    series.push(outline(), outline());
     bands.push({ series: [series.length - 1, series.length], fill: `${track.color}30` });
     return table;
   });
@@ -245,7 +294,7 @@ function linePanel(tracks) {
 }
 
 // The seconds and the columns of a line, with a row of nulls in each outage. uPlot breaks the line there.
-function withGaps({ seconds, outages }, columns) {
+function withGaps({ seconds, outages, isHeld }, columns) {
   const table = [[], ...columns.map(() => [])];
   const addRow = (...row) => row.forEach((value, at) => table[at].push(value));
   let next = 0;
@@ -253,9 +302,39 @@ function withGaps({ seconds, outages }, columns) {
     const before = next;
     while (next < outages.length && outages[next].from / 1000 < second) next += 1;
     if (at > 0 && next > before) addRow((seconds[at - 1] + second) / 2, ...columns.map(() => null));
-    addRow(second, ...columns.map((column) => column[at]));
+    if (isHeld && at > 0 && columns[0][at] === null) {
+      // The step before a NaN keeps its whole length, and the gap follows it.
+      addRow(second, ...columns.map((column) => column[at - 1]));
+      if (at + 1 < seconds.length) addRow((second + seconds[at + 1]) / 2, ...columns.map(() => null));
+    } else {
+      addRow(second, ...columns.map((column) => column[at]));
+    }
   });
   return table;
+}
+
+// Adjacent short runs would cover each other, and a switch that chatters would look steady. So their states share the height.
+function withLanes(runs, leastWidth) {
+  const isShort = (run) => run !== undefined && !run.isAssumed && run.width <= leastWidth;
+  const isCrowded = (run, at) => isShort(run) && [runs[at - 1], runs[at + 1]].some((other) => isShort(other) && Math.abs(other.left - run.left) <= leastWidth);
+  const states = [...new Set(runs.filter(isCrowded).map(({ state }) => state))].sort().reverse();
+  const lanes = Math.min(LANES_MAX, states.length);
+  const laneOf = new Map(states.map((state, at) => [state, at % lanes]));
+  return runs.map((run, at) => (isCrowded(run, at) ? { ...run, lane: laneOf.get(run.state), lanes } : run));
+}
+
+// Short runs are drawn wider than they are, so they come after the long ones. Among them, the rarest state comes last.
+function inDrawingOrder(runs, isShort) {
+  const durations = new Map();
+  runs.forEach(({ state, from, to }) => durations.set(state, (durations.get(state) ?? 0) + to - from));
+  return runs.toSorted((a, b) => isShort(a) - isShort(b) || durations.get(b.state) - durations.get(a.state));
+}
+
+// The run that shows at a moment, if each is drawn at least `shortest` seconds long.
+function runAt(runs, moment, shortest) {
+  const ordered = inDrawingOrder(runs, ({ from, to }) => to - from < shortest);
+  const shown = ordered.findLast(({ from, to, isAssumed }) => from <= moment && moment < Math.max(to, isAssumed ? to : from + shortest));
+  return shown ?? runs.findLast(({ to }) => to === moment);
 }
 
 // The periods of equal state, in seconds, without the outages. After the last point of the series, its state is only assumed.

@@ -2,6 +2,7 @@
 
 import { address, pageName, parameters, remember } from "./address.js";
 import { download, isAbort } from "./api.js";
+import { AUTOMATIC, isManual, limitsForm, limitsIn, limitsText } from "./axis.js";
 import { COLORS, Chart } from "./chart.js";
 import { failed, h, icon, loading, number, redraw } from "./dom.js";
 import { namesOf, selectOf, sqlPath } from "./paths.js";
@@ -19,7 +20,7 @@ const WEEK = 6048e5;
 const LAST_HOUR = { from: "now-1h", to: "now" };
 
 export function dataPage(place, signal) {
-  let shown = []; // {names, path, color, isJoined}, and after a load `unit`, `summary` and `hasOutages`, or `error`
+  let shown = []; // {names, path, color, isHeld, limits}, and after a load `unit`, `summary` and `isLine`, or `error`
   let range = null;
   let isChosen = false; // The user chose the range. Otherwise it moves to where a new series has points.
   let isOneAxis = false;
@@ -30,14 +31,16 @@ export function dataPage(place, signal) {
   const chart = new Chart({ onRange: (from, to) => choose(between(from, to)), heightAround: (tracks) => FRAME_HEIGHT + LEGEND_ROW_HEIGHT * tracks, signal });
   const bar = rangeBar({ onRange: choose, onAll: () => load({ isStep: true, findRange: wholeRange }) });
   const note = h("div", {});
-  const card = h("div", { class: "card chart" }, bar.element, note, chart.element);
+  // The form is outside the legend, because a refresh would replace it there while the user types.
+  const axisEditor = h("div", {});
+  const card = h("div", { class: "card chart" }, bar.element, note, chart.element, axisEditor);
   const legend = h("div", { class: "legend" });
   place.append(tree.element, h("div", { class: "content" }, card, legend));
 
   function add(names) {
     const path = sqlPath(names);
     const color = COLORS.find((each) => shown.every((series) => series.color !== each));
-    if (color && names.length > 1 && shown.every((series) => series.path !== path)) shown.push({ names, path, color });
+    if (color && names.length > 1 && shown.every((series) => series.path !== path)) shown.push({ names, path, color, isHeld: false, limits: AUTOMATIC });
   }
 
   function toggle(names) {
@@ -88,8 +91,9 @@ export function dataPage(place, signal) {
 
   function save(isStep) {
     const ends = range ? [["from", endText(range.from)], ["to", endText(range.to)]] : [];
-    const joined = shown.filter(({ isJoined }) => isJoined).map(({ path }) => ["join", path]);
-    remember("data", [...shown.map(({ path }) => ["series", path]), ...joined, ...ends, ["axis", isOneAxis && "one"]], isStep);
+    const held = shown.filter(({ isHeld }) => isHeld).map(({ path }) => ["join", path]);
+    const axes = shown.filter(({ limits }) => isManual(limits)).map(({ limits, path }) => ["limits", limitsText(limits, path)]);
+    remember("data", [...shown.map(({ path }) => ["series", path]), ...held, ...axes, ...ends, ["axis", isOneAxis && "one"]], isStep);
     bar.show(range);
   }
 
@@ -97,6 +101,7 @@ export function dataPage(place, signal) {
     const current = restart();
     if (!isRefresh) {
       save(isStep);
+      axisEditor.replaceChildren();
       tree.mark(shown);
       drawLegend();
       card.classList.toggle("busy", shown.length > 0);
@@ -135,22 +140,37 @@ export function dataPage(place, signal) {
     const tracks = shown.flatMap((series, at) => (series.error ? [] : [{ ...results[at].value, color: series.color, label: labelOf(series, shown) }]));
     if (!tracks.length) throw shown[0].error;
     chart.show(tracks, ends, isOneAxis);
-    say(tracks.some(({ summary }) => summary[0]) ? null : "There are no points in this range. “All” shows where they are.");
+    say(tracks.some(({ summary, isHeld, before }) => summary[0] || (isHeld && before !== null)) ? null : "There are no points in this range. “All” shows where they are.");
   }
 
   async function loadTrack(series, ends, current) {
-    const [track, unit] = await Promise.all([trackOf(series.names, ends, chart.width, current), series.unit ?? unitOf(series.names, current)]);
-    Object.assign(series, { unit, hasOutages: track.outages.length > 0 });
-    return { ...track, unit, outages: series.isJoined ? [] : track.outages };
+    const [track, unit] = await Promise.all([trackOf(series, ends, chart.width, current), series.unit ?? unitOf(series.names, current)]);
+    Object.assign(series, { unit, isLine: !track.isStates });
+    return { ...track, unit, limits: series.limits };
   }
 
-  function joinButton(series) {
-    if (!series.hasOutages && !series.isJoined) return null;
-    const onclick = () => { series.isJoined = !series.isJoined; load({ isStep: true }); };
-    return h("button", {
-      class: "option", title: "For a series that reports only changes", "aria-label": `Join gaps of ${labelOf(series, shown)}`,
-      "aria-pressed": String(Boolean(series.isJoined)), onclick,
-    }, "Join gaps");
+  function optionButton(series, text, { title, isPressed, onclick }) {
+    return h("button", { class: "option", title, "aria-label": `${text} of ${labelOf(series, shown)}`, "aria-pressed": String(isPressed), onclick }, text);
+  }
+
+  function holdButton(series) {
+    const onclick = () => { series.isHeld = !series.isHeld; load({ isStep: true }); };
+    const title = "For a series that reports only changes: each value holds until the next point, and the mean is weighted by time";
+    return optionButton(series, "Hold values", { title, isPressed: series.isHeld, onclick });
+  }
+
+  function axisButton(series) {
+    return optionButton(series, "Axis", { title: "Set the minimum and maximum of the axis", isPressed: isManual(series.limits), onclick: () => editAxis(series) });
+  }
+
+  function editAxis(series) {
+    const label = labelOf(series, shown);
+    axisEditor.replaceChildren(limitsForm(label, series.limits, (limits) => {
+      series.limits = limits;
+      [...legend.querySelectorAll("button")].find(({ ariaLabel }) => ariaLabel === `Axis of ${label}`).focus();
+      load({ isStep: true });
+    }));
+    axisEditor.querySelector("input").focus();
   }
 
   function say(text) { note.replaceChildren(...(text ? [h("p", { class: "note", role: "status" }, text)] : [])); }
@@ -167,7 +187,7 @@ export function dataPage(place, signal) {
     const { names, color, summary = [], error } = series;
     return h("tr", {},
       h("td", {}, h("i", { class: "dot", style: { background: color } })),
-      h("td", { class: "name" }, names.at(-1), " ", h("small", {}, names.slice(1, -1).join(" / ")), joinButton(series)),
+      h("td", { class: "name" }, names.at(-1), " ", h("small", {}, names.slice(1, -1).join(" / ")), holdButton(series), " ", series.isLine && axisButton(series)),
       error ? h("td", { class: "problem", colSpan: 4 }, error.message) : [0, 1, 2, 3].map((at) => h("td", { class: "number", title: summary[at] }, number(summary[at]))),
       h("td", {}, h("button", { class: "quiet", title: "Remove", "aria-label": `Remove ${names.at(-1)}`, onclick: () => toggle(names) }, icon("close"))));
   }
@@ -211,7 +231,10 @@ export function dataPage(place, signal) {
     shown = [];
     given.getAll("series").map(namesOf).forEach(add);
     shown.forEach(({ names }) => tree.reveal(names));
-    shown.forEach((series) => { series.isJoined = given.getAll("join").includes(series.path); });
+    for (const series of shown) {
+      series.isHeld = given.getAll("join").includes(series.path);
+      series.limits = limitsIn(given.getAll("limits"), series.path);
+    }
     const [from, to] = ["from", "to"].map((end) => parseEnd(given.get(end) ?? ""));
     range = from !== null && to !== null && resolve({ from, to }).from < resolve({ from, to }).to ? { from, to } : null;
     isChosen = range !== null;

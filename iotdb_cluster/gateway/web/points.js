@@ -10,13 +10,17 @@ const STEPS = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1e3, 2e3, 5e3, 1e4, 15e3, 3e4
 const CHANGES_MAX = 5000;
 const CHANGE_POINTS_MAX = 200000; // The node reads all points into memory to find the changes.
 const EXTENT = ["min_time", "max_time", "count"];
-const CAST_AVG = "avg of decimals"; // Slower than avg, which refuses integers beyond 2^53.
+// A held value lasts until the next point, however late that comes.
+const HELD_MAX_GAP = "36500d";
+// Only the 2020 dialect has the minimum and maximum of these types. With a CAST, all points would travel to one node.
+const ORDERED_IN_2020 = new Set(["BOOLEAN", "TEXT"]);
 // A later point is in the future, and must not hide the present value. Clocks of devices may be a little ahead.
 export const END_OF_PRESENT = "now() + 1m";
 
+// Each of `functions` is the name of a function, "" for the raw points, or makes an expression from the path.
 function select(names, functions, rest, options) {
   const path = belowRoot(names);
-  const call = (name) => (name === CAST_AVG ? `avg(CAST(${path} AS DOUBLE))` : name ? `${name}(${path})` : path);
+  const call = (name) => (typeof name === "function" ? name(path) : name ? `${name}(${path})` : path);
   return run(`SELECT ${functions.map(call).join(", ")} FROM root ${rest}`, options);
 }
 
@@ -53,32 +57,36 @@ export async function newestInterval(names, signal) {
 }
 
 // A track for the chart, with `summary`: the count, and for numbers the minimum, mean and maximum.
-export async function trackOf(names, range, width, signal) {
+// With `isHeld`, each value holds until the next point. Such a track has no outages, and its mean is weighted by time.
+export async function trackOf({ names, isHeld }, range, width, signal) {
   // The points beside the range tell the usual interval if the range has few points, and whether it begins in an outage.
   const [{ type, last }, earlier, later] = await Promise.all([
     describe(names, signal),
     select(names, [""], `WHERE time < ${toCluster(range.from)} ORDER BY time DESC LIMIT ${NEIGHBOURS + 1}`, { signal }),
     select(names, [""], `WHERE time >= ${toCluster(range.to)} LIMIT ${NEIGHBOURS + 1}`, { signal }),
   ]);
+  const [previous] = firstRow(earlier);
+  const before = NUMERIC.has(type) ? previous : stateOf(previous, type);
   const load = NUMERIC.has(type) ? lineOf : statesOf;
-  const { stretches, step = 0, ...track } = await load(names, type, range, width, signal);
+  const { stretches, step = 0, ...track } = await load({ names, type, isHeld, before }, range, width, signal);
+  if (isHeld) return { ...track, isHeld, before, outages: [], last: Math.max(last, Date.now()) };
   const all = [...rawStretches(earlier).reverse(), ...stretches, ...rawStretches(later)];
   // A line ends with its last point anyway. A band would go on.
   const now = track.isStates && !later.times.length ? Date.now() : null;
   const outages = outagesOf(all, { shortest: step, now }).filter(({ from, to }) => from < range.to && to > range.from);
   if (!track.isStates) return { ...track, outages };
-  return { ...track, outages, last, before: stateOf(firstRow(earlier)[0], type) };
+  return { ...track, outages, last, before };
 }
 
 const rawStretches = ({ times }) => times.map((time) => stretchAt(toMs(time)));
 const stateOf = (value, type) => (value === null || type === "BOOLEAN" ? value : valueText(value, type));
 
 // The windows that have points: their `times`, a column for each function, and their `stretches`.
-async function windowsOf(names, functions, range, width, signal) {
+async function windowsOf(names, functions, range, width, options) {
   const least = (range.to - range.from) / (width / 2);
   const step = STEPS.find((each) => each >= least) ?? Math.ceil(least / DAY) * DAY;
-  const groups = `GROUP BY ([${toCluster(Math.floor(range.from / step) * step)}, ${toCluster(range.to)}), ${step}ms)`;
-  const { times, columns: [firsts, lasts, counts, ...columns] } = await select(names, [...EXTENT, ...functions], groups, { signal, limit: 2 * width });
+  const groups = `${within(range)} GROUP BY ([${toCluster(Math.floor(range.from / step) * step)}, ${toCluster(range.to)}), ${step}ms)`;
+  const { times, columns: [firsts, lasts, counts, ...columns] } = await select(names, [...EXTENT, ...functions], groups, { ...options, limit: 2 * width });
   const filled = [...counts.keys()].filter((at) => counts[at]);
   return {
     step,
@@ -88,29 +96,76 @@ async function windowsOf(names, functions, range, width, signal) {
   };
 }
 
+// The expression for the mean. The aggregates refuse integers beyond 2^53 without a CAST, which makes them slower.
+async function meanOf({ names, type, isHeld, before }, range, signal) {
+  const bounds = type === "INT64" ? [before, ...firstRow(await select(names, ["min_value", "max_value"], within(range), { signal }))] : [];
+  const needsCast = bounds.some((bound) => Math.abs(Number(bound)) >= 2 ** 53);
+  return (path) => {
+    const argument = needsCast ? `CAST(${path} AS DOUBLE)` : path;
+    return isHeld ? `time_weighted_avg(${argument}, 'max_gap'='${HELD_MAX_GAP}')` : `avg(${argument})`;
+  };
+}
+
+// Math.min and Math.max take no BigInt, and count null as 0.
+const lesser = (a, b) => (a === null || (b !== null && b < a) ? b : a);
+const greater = (a, b) => (a === null || (b !== null && b > a) ? b : a);
+
 // Raw points if the chart is wide enough for them, else mean, minimum and maximum of each window.
-async function lineOf(names, type, range, width, signal) {
-  const bounds = type === "INT64" ? firstRow(await select(names, ["min_value", "max_value"], within(range), { signal })) : [];
-  const avg = bounds.every((bound) => Math.abs(Number(bound)) < 2 ** 53) ? "avg" : CAST_AVG;
-  const summary = firstRow(await select(names, ["count", "min_value", avg, "max_value"], within(range), { signal }));
-  if (summary[0] <= width) {
+async function lineOf(series, range, width, signal) {
+  const { names, isHeld, before } = series;
+  const functions = [await meanOf(series, range, signal), "min_value", "max_value"];
+  const [count, first, mean, min, max] = firstRow(await select(names, ["count", "min_time", ...functions], within(range), { signal }));
+  const beginsWithPoint = first !== null && toMs(first) === range.from;
+  const initial = isHeld && !beginsWithPoint && range.from < Date.now() ? before : null;
+  const summary = [count, lesser(min, initial), mean, greater(max, initial)];
+  if (count <= width) {
     const raw = await select(names, [""], within(range), { signal, limit: 2 * width });
     return { summary, times: raw.times, values: raw.columns[0], stretches: rawStretches(raw) };
   }
-  const { columns: [values, least, greatest], ...windows } = await windowsOf(names, [avg, "min_value", "max_value"], range, width, signal);
+  if (isHeld) return { summary, ...heldWindows(await windowsOf(names, [...functions, "last_value"], range, width, { signal }), initial) };
+  const { columns: [values, least, greatest], ...windows } = await windowsOf(names, functions, range, width, { signal });
   return { summary, values, least, greatest, ...windows };
 }
 
-// Every change of state, so that a short alarm is not lost. If there are too many, the last state of each window.
-async function statesOf(names, type, range, width, signal) {
+// After a window, its last value holds, not its mean. That value also counts for the extremes of the next window.
+function heldWindows({ step, times, stretches, columns: [means, minima, maxima, lasts] }, initial) {
+  const rows = times.flatMap((time, at) => {
+    const previous = at ? lasts[at - 1] : initial;
+    const held = stretches[at].first > toMs(time) ? previous : null;
+    const last = lasts[at];
+    // A window in the future has no time-weighted mean.
+    const row = [time, means[at] ?? last, lesser(minima[at], held), greater(maxima[at], held)];
+    const end = BigInt(time) + toCluster(step);
+    const isFollowed = at + 1 < times.length && BigInt(times[at + 1]) === end;
+    return isFollowed ? [row] : [row, [end, last, last, last]];
+  });
+  const column = (at) => rows.map((row) => row[at]);
+  return { times: column(0), values: column(1), least: column(2), greatest: column(3) };
+}
+
+// Every change of state, so that a short alarm is not lost. If there are too many, a few states of each window.
+async function statesOf({ names, type }, range, width, signal) {
   const count = await countOf(names, range, signal);
   const band = ({ times, columns }) => ({ summary: [count], isStates: true, times, values: columns[0].map((value) => stateOf(value, type)) });
   if (count <= CHANGES_MAX) {
     const raw = await select(names, [""], within(range), { signal, limit: CHANGES_MAX });
     return { ...band(raw), stretches: rawStretches(raw) };
   }
-  const windows = await windowsOf(names, ["last_value"], range, width, signal);
   const changes = count <= CHANGE_POINTS_MAX ? await select(names, ["change_points"], within(range), { signal, limit: CHANGES_MAX }) : null;
   const isSampled = !changes || changes.is_cut;
-  return { ...band(isSampled ? windows : changes), isSampled, stretches: windows.stretches, step: windows.step };
+  const extremes = type === "BLOB" ? [] : ["min_value", "max_value"];
+  const functions = isSampled ? ["first_value", "last_value", ...extremes] : [];
+  const windows = await windowsOf(names, functions, range, width, { signal, dialect: ORDERED_IN_2020.has(type) ? "2020" : "current" });
+  return { ...band(isSampled ? sampledStates(windows) : changes), isSampled, stretches: windows.stretches, step: windows.step };
+}
+
+// A state that interrupts another one is the minimum or the maximum of its window, however short it is.
+// Its timestamp is unknown, so it is placed between the first and the last point of the window.
+function sampledStates({ stretches, columns: [firsts, lasts, ...extremes] }) {
+  const points = stretches.flatMap(({ first, last }, at) => {
+    const inner = extremes.map((column) => column[at]).filter((state) => state !== firsts[at] && state !== lasts[at]);
+    const interval = (last - first) / (inner.length + 1);
+    return [firsts[at], ...inner, lasts[at]].map((state, position) => ({ state, ms: Math.round(first + position * interval) }));
+  });
+  return { times: points.map(({ ms }) => toCluster(ms)), columns: [points.map(({ state }) => state)] };
 }

@@ -58,14 +58,14 @@ function showTracks(place, tracks, signal) {
   const ends = shown.flatMap(({ times }) => [toMs(times[0]), toMs(times.at(-1))]);
   const whole = { from: Math.min(...ends), to: Math.max(...ends) };
   let range = whole;
-  let isJoined = false;
-  const draw = () => chart.show(isJoined ? shown.map((track) => ({ ...track, outages: [] })) : shown, range);
+  let isHeld = false;
+  const draw = () => chart.show(isHeld ? shown.map((track) => ({ ...track, isHeld, outages: [] })) : shown, range);
   const zoom = (chosen) => { range = chosen; draw(); };
   const chart = new Chart({ onRange: (from, to) => zoom({ from, to }), heightAround: () => EDITOR_AND_FRAME_HEIGHT, signal });
   chart.element.ondblclick = () => zoom(whole);
-  const join = h("button", { class: "option", "aria-pressed": "false", onclick: () => { isJoined = !isJoined; join.ariaPressed = String(isJoined); draw(); } }, "Join gaps");
+  const hold = h("button", { class: "option", "aria-pressed": "false", onclick: () => { isHeld = !isHeld; hold.ariaPressed = String(isHeld); draw(); } }, "Hold values");
   const remark = h("small", {}, tracks.length > shown.length ? `The first ${shown.length} of ${tracks.length} series. ` : "", "Drag to zoom in, double-click to zoom out.");
-  place.replaceChildren(chart.element, h("div", { class: "foot" }, remark, shown.some(({ outages }) => outages.length) && join));
+  place.replaceChildren(chart.element, h("div", { class: "foot" }, remark, hold));
   draw();
 
   const series = shown.filter(({ path, isStates }) => !isStates && path && isPlainPath(path));

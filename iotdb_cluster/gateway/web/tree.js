@@ -136,7 +136,11 @@ export class Tree {
     const device = (row) => row?.names.slice(1, -1).join(" / ");
     return [
       total ? h("p", { class: "total" }, `${counted(total, "series", "series")} found`) : null,
-      ...rows.flatMap((row, at) => [device(row) === device(rows[at - 1]) ? null : h("p", { class: "device", title: device(row) }, device(row)), this.row(row, 0)]),
+      ...rows.flatMap((row, at) => [
+        device(row) === device(rows[at - 1]) ? null : h("p", { class: "device", title: device(row) }, device(row)),
+        this.row(row, 0),
+        row.labels.length ? h("p", { class: "about" }, row.labels.join(" · ")) : null,
+      ]),
       this.end(this.matches, 0, `No series matches “${parameters.text}”.`),
     ];
   }
