@@ -127,8 +127,11 @@ def history():
     ("scan", "file_count", "row_group_count"),
     [
         (EVERYTHING, 8, 32),
+        (replace(EVERYTHING, limit=RowLimit(3, is_newest=True)), 1, 0),
+        (replace(EVERYTHING, limit=RowLimit(3, is_newest=False)), 1, 0),
+        (replace(EVERYTHING, first=7, last=8), 2, 0),
         (replace(EVERYTHING, limit=RowLimit(5, is_newest=True)), 1, 4),
-        (replace(EVERYTHING, limit=RowLimit(17, is_newest=False)), 2, 8),
+        (replace(EVERYTHING, limit=RowLimit(17, is_newest=False)), 2, 4),
         (replace(EVERYTHING, condition=((MeasurementTest("heat", CompareOp.GT, 330),),)), 8, 1),
         (replace(EVERYTHING, rows=RowChoice.NEWEST, condition=((MeasurementTest("heat"),),)), 1, 4),
         (aggregated(), 1, 0),
@@ -151,6 +154,19 @@ def test_a_scan_reads_only_the_indexes_and_row_groups_that_it_needs(
     monkeypatch.setattr(FileReader, "whole_columns", noting_row_groups)
     check_answer(scan, rows_of(history.model), answer_of(history.store, scan))
     assert (file_count, row_group_count) == (len(files), len(row_groups))
+
+
+@pytest.mark.parametrize("time", [40, 43])
+@pytest.mark.parametrize("measurements", [None, frozenset(), frozenset({"load"})])
+def test_a_row_from_statistics_has_its_gaps_nan_and_late_values(history, time, measurements):
+    for device in MACHINES:
+        history.write(tablet(device, {"heat": (HEAT[1], [math.nan, 1.0, 2.0, -0.0])}, [40, 41, 42, 43]))
+        history.write(tablet(device, {"load": (LOAD[1], [1, 2**62 + 1])}, [41, 43 if device == MACHINES[0] else 42]))
+    flush(history)
+    history.write(tablet(MACHINES[1], {"load": (LOAD[1], [5])}, [time]))
+    history.write(tablet(MACHINES[2], {"heat": (HEAT[1], [5.0])}, [time]))
+    scan = replace(EVERYTHING, first=time, last=time, measurements=measurements)
+    check_answer(scan, rows_of(history.model), answer_of(history.store, scan))
 
 
 def test_a_condition_sees_the_cells_of_a_row_from_a_file_and_from_memory_together(history):

@@ -40,7 +40,7 @@ from iotdb_cluster.timeseries.read.database import DatabaseView
 from iotdb_cluster.timeseries.read.deleted_rows import matches
 from iotdb_cluster.timeseries.read.widened_files import file_sources
 from iotdb_cluster.types.paths import WILDCARD
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 VALUE_BYTES = 8
 
@@ -177,8 +177,12 @@ class DatabaseReader:
         rows = joined([without_deleted(rows, clean, self._deletions) for rows, clean in blocks])
         if not len(rows):
             return table
+        return np.concatenate((table, between(self.add_rows(rows), first, last)))
+
+    def add_rows(self, rows: DeviceRows) -> Positions:
+        """The parts of sorted rows that stand in for other parts. No deletion applies to them."""
         self._sources.append(BlockSource(MemoryBlock(rows, max([each.number for each in self._deletions], default=0))))
-        return np.concatenate((table, self._parts_in(len(self._sources) - 1, places, first, last)))
+        return self._parts_in(len(self._sources) - 1, np.arange(len(self.devices)), LEAST_TIME, GREATEST_TIME)
 
     def _with_covers(self, table: Positions) -> Positions:
         """Find the parts between whose first and last time a newer source has rows. Only its times are read."""

@@ -15,7 +15,8 @@ from iotdb_cluster.columns.frames import Column, ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import blank
 from iotdb_cluster.errors import SlotMoving
-from iotdb_cluster.timeseries.read.chunks import DEVICE, between
+from iotdb_cluster.timeseries.read.chunks import DEVICE, FIRST, LAST, between
+from iotdb_cluster.timeseries.read.edge_rows import with_edge_rows
 from iotdb_cluster.timeseries.read.last_points import LastPoints, LastPointSearch, OpenDevices, SeriesTable
 from iotdb_cluster.timeseries.read.page_reader import (
     PageLimits,
@@ -53,7 +54,7 @@ class DeviceScanner:
             parts = self._parts(pages, limits)
             if self.scan.resume is not None:
                 parts = pages.parts_from(parts, 0, self.scan.resume)
-            return pages.page(parts, limits)
+            return pages.page(_with_known_rows(pages, parts, limits), limits)
 
     @contextmanager
     def opened(self) -> Iterator[PageReader | None]:
@@ -105,6 +106,16 @@ class DeviceScanner:
         if count > 1 and sum(text_bytes_of(column.values) for column in found.values()) > limits.text_bytes:
             raise TextsTooLong(int(cells[count - 1]))
         return DevicePage(has_row.astype(ENDS), times[has_row], found)
+
+
+def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) -> Positions:
+    """Let statistics give single rows, if these fit into a page, and no other columns decide whether they exist."""
+    columns = pages.columns
+    count = int(np.count_nonzero(parts[:, FIRST] == parts[:, LAST]))
+    if not 0 < count * int(columns.widths[-1]) <= limits.cells or not columns.row_rule.are_all:
+        return parts
+    chosen = columns.of_devices(pages.in_request[parts[:, DEVICE]])
+    return with_edge_rows(pages.reader, parts, [*chosen, *columns.tested])
 
 
 def _series_with_rows(devices: Sequence[str], columns: ScanColumns) -> SeriesTable:
