@@ -65,12 +65,12 @@ HEADLINES = (
         conditions="100 devices of 10 series, a row a minute, first run",
     ),
     Headline(
-        link="[Hourly means of a day, standard SQL](#standard-sql)",
-        workload="standard",
-        case="hourly means, CPU ms",
+        link="[Everyday queries, standard SQL](#standard-sql)",
+        workload="everyday",
+        case="time against QuestDB, geometric mean",
         system="1 node",
-        unit="ms of CPU time",
-        conditions="100 devices of 10 series, best of five runs; **on 1,000 devices, many queries take seconds**",
+        unit="times as long as on QuestDB",
+        conditions="15 queries on 1,000 devices with 2.3 million rows; geometric mean",
     ),
     Headline(
         link="[Pause of writes after a crash](#losing-and-adding-a-node)",
