@@ -560,6 +560,37 @@ def test_a_script_runs_in_order_and_ends_at_an_error_or_a_declined_question(
     assert [(3, "d")] == list(session.query(f"SELECT s FROM {device}"))
 
 
+def test_only_the_selection_runs_and_an_into_asks_before_it_replaces(
+    visit: Visit, http: Http, session: Session, database: str
+) -> None:
+    device = f"root.{database}.d"
+    session.insert_row(device, 1, ["bar"], [35.0])
+    lines = [f"SELECT bar * 10 INTO {device}(bar) FROM {device};", f"SELECT bar FROM {device};", "SHOW nonsense"]
+    text = "\n".join(lines)
+    page = visit(http, "/#sql")
+    editor = page.get_by_label("SQL", exact=True)
+    editor.fill(text)
+
+    def run_line(line: str) -> None:
+        start = text.index(line)
+        editor.evaluate("(area, range) => area.setSelectionRange(...range)", [start, start + len(line)])
+        editor.press("Control+Enter")
+
+    run_line(lines[1])
+    expect(page.get_by_role("status").first).to_contain_text("1 row in")
+    assert [(1, 35.0)] == list(session.query(lines[1]))
+    run_line(lines[2])
+    expect(page.locator(".editor mark")).to_have_text("nonsense")
+    assert lines[2] == editor.evaluate("(area) => area.value.slice(area.selectionStart, area.selectionEnd)")
+    run_line(lines[0])
+    expect(page.get_by_role("dialog")).to_contain_text("This replaces 1 point of 1 series")
+    page.get_by_role("button", name="Run it").click()
+    expect(page.get_by_role("status")).to_contain_text("1 row in")
+    page.reload()
+    expect(editor).to_have_value(text)
+    assert [(1, 350.0)] == list(session.query(lines[1]))
+
+
 @pytest.mark.long
 def test_standard_sql_has_its_tables_beside_the_editor_and_a_chart(
     visit: Visit, node: RunningNode, session: Session
