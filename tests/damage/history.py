@@ -66,9 +66,9 @@ class History:
         return {value for name in names for value in self.values_in(name)}
 
     def live(self, steps: int) -> None:
-        actions = (self._insert, self._insert_texts, self._delete, self._change_type, self._drop)
+        actions = (self._insert, self._insert_texts, self._delete, self._change_type, self._widen, self._drop)
         with self.server.session() as session:
-            for action in self.random.choices(actions, (24, 6, 4, 3, 1), k=steps):
+            for action in self.random.choices(actions, (24, 6, 4, 3, 5, 1), k=steps):
                 database = self.random.choice(DATABASES)
                 action(session, database, f"{database}.d{self.random.randrange(3)}", self.random.choice("ab"))
 
@@ -96,6 +96,12 @@ class History:
         session.execute(f"DELETE TIMESERIES {device}.{name}")
         session.execute(f"CREATE TIMESERIES {device}.{name} {self.random.choice(['INT64', 'DOUBLE'])}")
         self._insert(session, database, device, name)
+
+    def _widen(self, session, database: str, device: str, name: str) -> None:
+        self._insert_texts(session, database, device, name)
+        session.execute(f"ALTER TIMESERIES {device}.{name} SET DATA TYPE DOUBLE")
+        if self.random.random() < 0.5:
+            self._insert(session, database, device, name)
 
     def _drop(self, session, database: str, device: str, name: str) -> None:
         session.execute(f"DROP DATABASE {database}")

@@ -12,7 +12,7 @@ from tests.backup.conftest import Server, command, fill_plant
 from tests.damage.advice import brought_back
 from tests.damage.faults import cut, flip, remove
 from tests.damage.history import points_of
-from tests.nodes.rig import new_nodes, one_node, running
+from tests.nodes.rig import code, logged_in, new_nodes, one_node, running
 
 pytestmark = pytest.mark.slow
 
@@ -71,6 +71,24 @@ def test_without_the_schema_deleted_points_stay_deleted(server):
     with brought_back(server.node) as said:
         assert before == points_of(server)
     assert "lost: the schema of root.plant, but no point" in said
+
+
+@pytest.mark.parametrize("lost", [["manifest"], ["schema-*"], ["manifest", "schema-*"]])
+def test_widened_series_keep_their_older_points(server, lost):
+    for name in ("idle", "flushed", "logged", "texts"):
+        server.sql(f"CREATE TIMESERIES root.a.d.{name} INT64", f"INSERT INTO root.a.d(time, {name}) VALUES (1, 1)")
+    server.sql("FLUSH", "DELETE FROM root.a.d.idle WHERE time = 2", "INSERT INTO root.a.d(time, idle) VALUES (2, 2)")
+    server.sql("ALTER TIMESERIES root.a.d.* SET DATA TYPE DOUBLE")
+    server.sql("INSERT INTO root.a.d(time, flushed) VALUES (2, 2.5)", "FLUSH")
+    server.sql("INSERT INTO root.a.d(time, logged) VALUES (2, 2.5)")
+    with logged_in(server.node) as old_client:
+        assert 200 == code(old_client.insert("root.a.d", 2, texts="2.5"))
+    before = points_of(server)
+    server.node.stop()
+    for name in lost:
+        remove(only(server, f"data/*/{name}"))
+    with brought_back(server.node):
+        assert before == points_of(server)
 
 
 @pytest.mark.parametrize("fault", [cut, remove])

@@ -25,7 +25,8 @@ from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.widening import can_widen, former_types, widened_to
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 
@@ -95,23 +96,31 @@ def manifest_of(found: Iterable[FoundFile], databases: Iterable[str], covered: E
 def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: SchemaTree) -> Manifest:
     """Add the series that have points in the files to `tree`, and write it as the manifest's new schema file.
 
-    A series has one type, so the newest one counts. Points of another type were deleted with an earlier series.
+    A series has one type, so the newest one counts. Points of another type were deleted with an earlier series,
+    unless the series was widened. If `tree` does not say that, two types of which one is wider count as a widening.
     """
     known_deletions = DeletionList(manifest.deletions)
     of_other_types: dict[str, Deletion] = {}
+    added: set[str] = set()
     for database in manifest.databases:
         if database.path not in tree.databases:
             tree.add_database(database.path)
         for file in reversed(database.files):
             for device, name, data_type in _series_in(load_index(disk, directory, file)):
                 path = series_path(device, name)
-                series = tree.find(path)
-                if series is not None and series.schema.data_type is data_type:
+                series = tree.measurement(device, name)
+                if series is not None and data_type in (
+                    series.data_type,
+                    *former_types(series.data_type, series.props),
+                ):
                     continue
                 if not spans_left(known_deletions.for_series(path), file.clean):
                     continue
                 if series is None:
                     tree.add_series(database.path, device, (CURRENT_WRITES.new_series(name, data_type),))
+                    added.add(path)
+                elif path in added and (widened := _with_both_types(series, data_type)) is not None:
+                    tree.replace_series(device, widened)
                 elif path not in of_other_types:
                     buckets = frozenset({bucket_of(device)})
                     of_other_types[path] = Deletion(file.clean + 1, path, GREATEST_TIME, buckets=buckets)
@@ -122,6 +131,13 @@ def with_series_of_files(disk: Disk, directory: str, manifest: Manifest, tree: S
         next_file=manifest.next_file + 1,
         next_created=tree.next_created,
     )
+
+
+def _with_both_types(series: Measurement, older: DataType) -> Measurement | None:
+    """A widened series, if one can have both types. A compaction may have converted only its older files."""
+    if can_widen(older, series.data_type):
+        return widened_to(replace(series, data_type=older), series.data_type)
+    return widened_to(series, older) if can_widen(series.data_type, older) else None
 
 
 def _series_in(index: FileIndex) -> Iterator[tuple[str, str, DataType]]:

@@ -5,13 +5,22 @@ lost. So a write creates what it needs, and in case of doubt, points stay.
 """
 
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import cached_property
 
-from iotdb_cluster.backup.rescue.logged_writes import SeriesKey, filled_columns, fitting_types, last_types, plan_in
+from iotdb_cluster.backup.rescue.logged_writes import (
+    SeriesKey,
+    filled_columns,
+    fitting_types,
+    last_types,
+    plan_in,
+    wider_type_for,
+)
 from iotdb_cluster.backup.rescue.store_copy import StoreCopy
-from iotdb_cluster.columns.blocks import block_of, rows_of
+from iotdb_cluster.columns.blocks import DeviceRows, block_of, rows_of
+from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.tablets import block_of_tablet, names_of
+from iotdb_cluster.columns.widening import WideKeys, WidenedSeries, are_rounded
 from iotdb_cluster.datagroup.entries import RoutedPlan, decode_entry
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.metagroup.state import MetaState
@@ -36,9 +45,14 @@ from iotdb_cluster.types.plans import (
     Plan,
     SetStorageGroupPlan,
     TabletPlan,
+    WidenPlan,
+    WidenStep,
 )
 from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.widening import can_widen, former_types, may_round, wider_types
 from iotdb_cluster.types.write_rules import V2020_WRITES
+
+_POINTS_AT_ONCE = 65_536
 
 
 class LenientReplay:
@@ -86,6 +100,9 @@ class LenientReplay:
                 self._create_database(database)
             case CreateTimeseriesPlan(path):
                 self._database_of(path)
+            case WidenPlan(path, data_type, WidenStep.FINISH):
+                self._widen(path, data_type)  # The entry of its watch may be lost.
+                return
             case DeletePlan() | DeleteTimeseriesPlan() | DeleteStorageGroupPlan() | ExpirePlan():
                 if any(self._is_newer(path, generation) for path in self._copy.slots.databases_met(plan.path)):
                     return
@@ -118,13 +135,16 @@ class LenientReplay:
 
     def _write_row(self, row: InsertPlan) -> None:
         device, names = names_of(row)
-        for name in names:
-            if self._store.find(series_path(device, name)) is None:
+        for name, text in zip(names, row.values, strict=False):
+            known = self._store.find(series_path(device, name))
+            if known is None:
                 data_type = self._last_types.get((device, name))
                 if data_type is None:
                     data_type = self._fitting_types.get((device, name), DataType.TEXT)
                     self.guessed_series.append(series_path(device, name))
                 self._create_series(device, V2020_WRITES.new_series(name, data_type))
+            elif (wider := wider_type_for(text, known.data_type)) is not None and self._widen(known.path, wider):
+                self.guessed_series.append(known.path)
         self._run(row)
 
     def _write_block(self, block: Block) -> None:
@@ -133,6 +153,7 @@ class LenientReplay:
             for device, column in filled_columns(block):
                 if column.data_type is not None:
                     self._provide_series(device, block.rules.new_series(column.name, column.data_type, column.props))
+            block = self._in_wider_types(block)
         for database, first, end in database_runs(block.devices, self._database_of):
             is_whole = end - first == len(block.devices)
             own = block if is_whole else block_of(rows_of(block, block.devices).of_devices(first, end))
@@ -142,16 +163,54 @@ class LenientReplay:
                 self.refusals.append(refusal.message)
 
     def _provide_series(self, device: str, measurement: Measurement) -> None:
-        """Create a missing series. One of another type gives way only to the type of the last write."""
+        """Create a missing series. One of another type is widened, or gives way to the type of the last write."""
         path = series_path(device, measurement.name)
         known = self._store.find(path)
         if known is not None:
-            is_last_type = self._last_types.get((device, measurement.name)) is measurement.data_type
-            if known.data_type is measurement.data_type or not is_last_type:
+            given = measurement.data_type
+            last_type = self._last_types.get((device, measurement.name))
+            if given in (known.data_type, *former_types(known.data_type, known.props)):
+                return
+            if last_type in (given, *wider_types(given)) and self._widen(path, given):
+                return
+            if last_type is not given:
                 return
             self.replaced_series.append(path)
             self._run(DeleteTimeseriesPlan(path), frozenset({bucket_of(device)}))
         self._create_series(device, measurement)
+
+    def _widen(self, path: str, data_type: DataType) -> bool:
+        """Repeat a widening that may be lost. False if the node cannot have done it."""
+        known = self._store.find(path)
+        if known is None or not can_widen(known.logical_type or known.data_type, data_type):
+            return False
+        if may_round(known.data_type, data_type) and self._has_rounded(path):
+            return False
+        for step in (WidenStep.WATCH, WidenStep.FINISH):
+            self._run(WidenPlan(path, data_type, step, "rescue"))
+        return True
+
+    def _has_rounded(self, path: str) -> bool:
+        with closing(self._store.open_series(path)) as reader:
+            while len(values := reader.next_batch(_POINTS_AT_ONCE)[1]):
+                if are_rounded(Column(values)).any():
+                    return True
+        return False
+
+    def _in_wider_types(self, block: Block) -> Block:
+        """The schema may be from after a widening that the log has later. A block that this would round stays."""
+        of_device: dict[str, WideKeys] = {}
+        for device, column in filled_columns(block):
+            known = self._store.find(series_path(device, column.name))
+            if known is not None and column.data_type is not None and can_widen(column.data_type, known.data_type):
+                of_device[device] = of_device.get(device, frozenset()) | {(column.name, known.data_type)}
+        if not of_device:
+            return block
+        rows = rows_of(block)
+        converted = WidenedSeries(of_device).convert(rows)
+        if _large_integers(converted) < _large_integers(rows):
+            return block
+        return block_of(converted, rules=block.rules)
 
     @cached_property
     def _last_types(self) -> dict[SeriesKey, DataType | None]:
@@ -181,3 +240,8 @@ class LenientReplay:
 
     def _run(self, plan: Plan, buckets: Buckets | None = None) -> None:
         self._store.apply(self._store.applied, plan, buckets)
+
+
+def _large_integers(rows: DeviceRows) -> int:
+    """The number of INT64 values that a DOUBLE cannot hold."""
+    return sum([int(are_rounded(column).sum()) for key, column in rows.columns.items() if key[1] is DataType.INT64])

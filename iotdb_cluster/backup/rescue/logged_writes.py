@@ -10,8 +10,10 @@ from iotdb_cluster.columns.values import CONVERTERS
 from iotdb_cluster.datagroup.entries import Change, RoutedPlan, decode_entry
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import wider_types
 
 _TYPES_OF_TEXTS = (DataType.INT64, DataType.DOUBLE, DataType.BOOLEAN, DataType.TEXT)
 
@@ -36,10 +38,15 @@ def filled_columns(block: Block) -> Iterator[tuple[str, BlockColumn]]:
 
 
 def last_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType | None]:
-    """The type of each series in the last block that writes to it."""
-    plans = (plan for plan in map(plan_in, entries) if isinstance(plan, BlockPlan | BlockListPlan))
-    blocks = (block for plan in plans for block in plan.blocks)
-    return {(device, column.name): column.data_type for block in blocks for device, column in filled_columns(block)}
+    """The type of each series in the last block that writes to it, or in a later widening."""
+    types: dict[SeriesKey, DataType | None] = {}
+    for plan in map(plan_in, entries):
+        if isinstance(plan, BlockPlan | BlockListPlan):
+            for block in plan.blocks:
+                types |= {(device, column.name): column.data_type for device, column in filled_columns(block)}
+        elif isinstance(plan, WidenPlan) and plan.step is WidenStep.FINISH:
+            types[split_series(plan.path)] = plan.data_type
+    return types
 
 
 def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
@@ -50,6 +57,13 @@ def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
             types = fitting.get((row.device, name), _TYPES_OF_TEXTS)
             fitting[row.device, name] = [each for each in types if text is None or _fits(text, each)]
     return {key: types[0] for key, types in fitting.items() if types}
+
+
+def wider_type_for(text: str | None, data_type: DataType) -> DataType | None:
+    """The type to which a series must have been widened if it has taken this text. None if it need not, or cannot."""
+    if text is None or _fits(text, data_type):
+        return None
+    return next((wider for wider in wider_types(data_type) if _fits(text, wider)), None)
 
 
 def _fits(text: str, data_type: DataType) -> bool:
