@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.columns.blocks import ENDS, rows_by_device
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.columns.widening import are_rounded
 from iotdb_cluster.errors import ChangeRunning, NoLeader, RequestError
@@ -27,7 +28,8 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 from iotdb_cluster.types.widening import may_round
 
-_PLANS_AT_ONCE = 250
+_NAMES_OF_SCAN = 64
+_PLANS_AT_ONCE = 100
 """Writers wait while a group applies these plans. Each request also gets a deadline of its own."""
 
 
@@ -107,37 +109,41 @@ class Widening:
         node = self._node
         context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG)
         finder = CatalogReader(node, context).finder
-        by_name: dict[str, list[str]] = {}
-        for device, name in sorted(split_series(change.path) for change in self._watched):
-            by_name.setdefault(name, []).append(device)
         rounded: dict[str, RoundedPoint] = {}
-        for name, devices in by_name.items():
-            cursor = DeviceCursor(finder, _scan_of_large_integers(devices, name))
-            undecided = set(devices)
-            while cursor.has_more and undecided:
+        for devices, names in _scanned_together([change.path for change in self._watched]):
+            cursor = DeviceCursor(finder, _scan_of_large_integers(devices, names))
+            count_with_all = len(rounded) + len(devices) * len(names)
+            while cursor.has_more and len(rounded) < count_with_all:
                 context.begin_call()
                 positions, page = await cursor.next_page()
-                for place, point in _first_rounded(page, name):
-                    device = devices[positions[place]]
-                    rounded.setdefault(series_path(device, name), point)
-                    undecided.discard(device)
+                for place, name, point in _first_rounded(page):
+                    rounded.setdefault(series_path(devices[positions[place]], name), point)
         return rounded
 
 
-def _scan_of_large_integers(devices: Sequence[str], name: str) -> DeviceScan:
-    is_large = (
-        MeasurementTest(name, CompareOp.GT, EXACT_IN_DOUBLE),
-        MeasurementTest(name, CompareOp.LT, -EXACT_IN_DOUBLE),
-    )
-    return DeviceScan(devices, frozenset({name}), LEAST_TIME, GREATEST_TIME, RowChoice.ALL, condition=(is_large,))
+def _scanned_together(paths: Sequence[str]) -> Iterator[tuple[Sequence[str], Sequence[str]]]:
+    """Divide series into groups in which each of some devices has each of some measurements."""
+    devices_of: dict[str, list[str]] = {}
+    for device, name in sorted(map(split_series, paths)):
+        devices_of.setdefault(name, []).append(device)
+    names_of: dict[tuple[str, ...], list[str]] = {}
+    for name, members in devices_of.items():
+        names_of.setdefault(tuple(members), []).append(name)
+    for devices, names in names_of.items():
+        for begin in range(0, len(names), _NAMES_OF_SCAN):
+            yield devices, names[begin : begin + _NAMES_OF_SCAN]
 
 
-def _first_rounded(page: DevicePage, name: str) -> Iterator[tuple[int, RoundedPoint]]:
-    """The position of each device of a page that has such a point, and the first one."""
-    column = page.columns.get((name, DataType.INT64))
-    if column is None:
-        return
-    rows = np.flatnonzero(are_rounded(column))
-    places, firsts = np.unique(page.counts.cumsum().searchsorted(rows, "right"), return_index=True)
-    for place, row in zip(places.tolist(), rows[firsts].tolist(), strict=True):
-        yield place, RoundedPoint(int(page.times[row]), int(column.values[row]))
+def _scan_of_large_integers(devices: Sequence[str], names: Sequence[str]) -> DeviceScan:
+    bounds = (CompareOp.GT, EXACT_IN_DOUBLE), (CompareOp.LT, -EXACT_IN_DOUBLE)
+    any_is_large = tuple([MeasurementTest(name, *bound) for name in names for bound in bounds])
+    return DeviceScan(devices, frozenset(names), LEAST_TIME, GREATEST_TIME, RowChoice.ALL, condition=(any_is_large,))
+
+
+def _first_rounded(page: DevicePage) -> Iterator[tuple[int, str, RoundedPoint]]:
+    """For each series of a page that has such a point: the position of its device, its name, and the first one."""
+    ends = page.counts.cumsum(dtype=ENDS)
+    for (name, data_type), column in page.columns.items():
+        if data_type is DataType.INT64:
+            for place, rows in rows_by_device(ends, np.flatnonzero(are_rounded(column))):
+                yield place, name, RoundedPoint(int(page.times[rows[0]]), int(column.values[rows[0]]))

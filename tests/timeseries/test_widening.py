@@ -3,7 +3,7 @@
 import pytest
 
 from iotdb_cluster.errors import ChangeRunning
-from iotdb_cluster.types.plans import DeleteTimeseriesPlan, WidenPlan, WidenStep
+from iotdb_cluster.types.plans import DeleteStorageGroupPlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType
 from tests.timeseries.timeseries_model import create, read_all, tablet
 
@@ -55,6 +55,15 @@ def test_the_points_of_a_deleted_namesake_do_not_return(bench):
     bench.write(tablet("root.sg.d", {"v": (INT32, [2])}, [2]), DeleteTimeseriesPlan(PATH), create(PATH, INT64))
     widen(bench, DOUBLE)
     assert [] == read_all(bench.store, PATH)
+
+
+@pytest.mark.parametrize("deletion", [DeleteTimeseriesPlan(PATH), DeleteStorageGroupPlan("root.sg")])
+def test_a_new_namesake_of_a_widened_series_keeps_its_narrow_type(bench, deletion):
+    widen(bench, DOUBLE)
+    bench.write(deletion)
+    bench.device("root.sg.d", v=INT32)
+    flush_points(bench, INT32, {1: 1})
+    assert "[(1, 1)]" == repr(read_all(bench.store, PATH))
 
 
 def test_a_watch_and_the_version_of_the_schema_outlast_a_restart(bench):

@@ -100,14 +100,6 @@ class Template:
     def is_aligned(self) -> bool:
         return any((ALIGNED, "true") in each.props for each in self.measurements.values())
 
-    @cached_property
-    def widened(self) -> WideKeys:
-        return wide_keys(self.measurements.values())
-
-    @cached_property
-    def watched(self) -> frozenset[str]:
-        return frozenset([name for name, each in self.measurements.items() if watch_of(each) is not None])
-
     def with_more(self, measurements: tuple[Measurement, ...]) -> "Template":
         """The template for a device that also gets these measurements."""
         if self._latest is not None and self._latest[0] is measurements and (latest := self._latest[1]()) is not None:
@@ -139,6 +131,10 @@ def _plain(heads: tuple[tuple[str, DataType, Properties], ...]) -> Mapping[str, 
 def _first_type(series: Measurement) -> Properties:
     """The only property that decides which types a series takes."""
     return tuple([pair for pair in series.props if pair[0] == WIDENED_FROM]) if series.props else ()
+
+
+def _watched_names(measurements: Iterable[Measurement]) -> set[str]:
+    return {each.name for each in measurements if watch_of(each) is not None}
 
 
 def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
@@ -448,7 +444,7 @@ class SchemaTree:
         first = self.next_created if first is None else first
         here.add(measurements, range(first, first + len(measurements)))
         if any(key in (WIDENED_FROM, ROUNDING_WATCH) for each in measurements for key, _ in each.props):
-            self._note_widening(device, here.template)
+            self._note_widening(device, (), measurements)
         child = here.path
         while parent := split_series(child)[0]:
             branch = self.branches.get(parent) or self.branches.setdefault(parent, Branch())
@@ -479,24 +475,31 @@ class SchemaTree:
     def replace_series(self, device: str, series: Measurement) -> None:
         """A series that exists was widened, or its watch has changed."""
         here = self.devices[device]
-        if here.template.measurements[series.name].data_type is not series.data_type:
+        before = here.template.measurements[series.name]
+        if before.data_type is not series.data_type:
             self.next_created += 1  # No series gets this number, but caches of types depend on `change_count`.
         here.replace(series)
-        self._note_widening(device, here.template)
+        self._note_widening(device, [before], [series])
         self._end_change()
 
-    def _note_widening(self, device: str, template: Template) -> None:
-        if template.widened != self._wide_keys.pop(device, frozenset()):
+    def _note_widening(self, device: str, gone: Sequence[Measurement], new: Sequence[Measurement] = ()) -> None:
+        """Only the changed series are visited, because thousands of one device may be widened one by one."""
+        before = self._wide_keys.pop(device, frozenset())
+        if keys := before - wide_keys(gone) | wide_keys(new):
+            self._wide_keys[device] = keys
+        if keys != before:
             self._widened = None
-        if template.widened:
-            self._wide_keys[device] = template.widened
-        self.watched.pop(device, None)
-        if template.watched:
-            self.watched[device] = template.watched
+        if names := self.watched.pop(device, frozenset()) - _watched_names(gone) | _watched_names(new):
+            self.watched[device] = names
+
+    def _forget_widening(self, device: Device, names: Iterable[str]) -> None:
+        if device.path in self._wide_keys or device.path in self.watched:
+            self._note_widening(device.path, [device.template.measurements[name] for name in names])
 
     def remove_series(self, found: Iterable[tuple[Device, Sequence[str]]]) -> None:
         """Remove series of devices, and the devices that lose all of them."""
         for device, names in found:
+            self._forget_widening(device, names)
             if len(names) == len(device.created):
                 del self.devices[device.path]
                 del self.databases[device.database][device.path]
@@ -510,6 +513,7 @@ class SchemaTree:
     def remove_database(self, path: str) -> None:
         """Remove a database with its devices."""
         for device in self.databases.pop(path).values():
+            self._forget_widening(device, device.template.measurements)
             del self.devices[device.path]
             self._count_off(device.path, len(device.created))
         self._end_change()
@@ -554,8 +558,6 @@ class SchemaTree:
     def _count_off(self, device: str, series: int) -> None:
         """A device has lost some series, and may be gone."""
         child, is_gone = device, device not in self.devices
-        if device in self._wide_keys or device in self.watched:
-            self._note_widening(device, NO_MEASUREMENTS if is_gone else self.devices[device].template)
         while parent := split_series(child)[0]:
             branch = self.branches[parent]
             branch.devices -= is_gone
