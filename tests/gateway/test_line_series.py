@@ -60,6 +60,14 @@ def test_a_field_that_does_not_fit_costs_only_itself_and_is_named(http, session,
     assert ("line 1: field 's': " in error, "field 'xxx" in error, error[-10:]) == (True, True, " dropped=2")
 
 
+def test_a_collector_of_integers_goes_on_after_a_widening(http, session, database):
+    assert "" == write(http, database, "tank level=7i 1")
+    assert "SET DATA TYPE DOUBLE" in write(http, database, "tank level=7.5 2")
+    session.execute(f"ALTER TIMESERIES root.{database}.tank.level SET DATA TYPE DOUBLE")
+    assert "" == write(http, database, "tank level=7.5 2\ntank level=8i 3\ntank level=9u 4")
+    assert {"tank.level": [7, 7.5, 8, 9]} == stored(session, database)
+
+
 def test_many_sparse_fields_of_one_device_keep_their_order(http, session, database):
     lines = [f"m f{number % 150}={number},all={number} 1" for number in range(300)]
     assert "" == write(http, database, "\n".join(lines))

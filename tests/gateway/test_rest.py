@@ -39,6 +39,14 @@ def machine(http: Http, database: str) -> str:
     return f"root.{database}.m1"
 
 
+def test_a_tablet_may_keep_its_types_after_a_widening(http: Http, database: str, machine: str) -> None:
+    statement = f"ALTER TIMESERIES {machine}.n SET DATA TYPE DOUBLE"
+    assert SUCCESS == http.post("/rest/v2/nonQuery", {"sql": statement}).json
+    assert SUCCESS == http.post("/rest/v2/insertTablet", of(database, TABLET | {"timestamps": [3, 4]})).json
+    answer = http.post("/rest/v2/query", {"sql": f"select n from {machine}"}).json
+    assert (["DOUBLE"], [[1, 2, 1, 2]]) == (answer["data_types"], answer["values"])
+
+
 def test_a_tablet_comes_back_by_column(http: Http, machine: str) -> None:
     answer = http.post("/rest/v2/query", {"sql": f"select t, n, s, b, f from {machine}"})
     assert (200, "application/json") == (answer.status, answer.headers["content-type"])

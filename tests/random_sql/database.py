@@ -4,6 +4,8 @@ from dataclasses import dataclass, field
 
 Value = bool | int | float | str
 
+WIDER = {"INT32": ("INT64", "DOUBLE"), "INT64": ("DOUBLE",), "FLOAT": ("DOUBLE",)}
+
 
 class Mistake(Exception):
     """A statement that must be refused with a 4xx code."""
@@ -71,6 +73,18 @@ class Database:
         expired = self.expired[self.database_of(path)]
         if expired is None or time > expired:
             series.points[time] = value
+
+    def widen(self, path: str, data_type: str) -> None:
+        """Nothing changes if the type is not wider, or if a point would be rounded."""
+        series = self.series.get(path)
+        if series is None:
+            raise Mistake(f"there is no series {path}")
+        if data_type in WIDER.get(series.data_type, ()):
+            convert = float if data_type == "DOUBLE" else int
+            points: dict[int, Value] = {time: convert(value) for time, value in series.points.items()}
+            if series.data_type != "INT64" or points == series.points:
+                series.data_type = data_type
+                series.points = points
 
     def delete(self, pattern: str, first: int, last: int) -> None:
         """Delete the points from `first` to `last`."""

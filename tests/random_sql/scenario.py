@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from tests.random_sql.cluster import text_of
-from tests.random_sql.database import Database, Mistake, Value
+from tests.random_sql.database import WIDER, Database, Mistake, Value
 from tests.random_sql.hourly import Hourly
 from tests.random_sql.listing import Listing
 from tests.random_sql.oracle import DAY, as_float32
@@ -25,6 +25,7 @@ from tests.random_sql.steps import (
     Show,
     Spread,
     Step,
+    Widen,
     Write,
 )
 from tests.random_sql.weighted import drawn_weighted
@@ -71,6 +72,7 @@ class _Scenario:
         self._bulk = self._draw.choice((*[0] * 28, 5_000, 70_000))
         """Rows of one large write: more than a batch or a row group takes."""
         self._spreads = random.Random(f"{seed}/spread")
+        self._widenings = random.Random(f"{seed}/widen")
         self._is_spread = seed % 2 == 0
 
     def steps(self) -> Iterator[Step]:
@@ -127,6 +129,8 @@ class _Scenario:
         # After a node was added, the slot of a name may be moving, and then ALTER is refused.
         if self._is_spread and self._spreads.random() < 0.4 and (self._has_event <= 0.95 or number < CHANGES // 2):
             yield Spread(self._spreads.choice(self._groups), self._spreads.randint(1, NODES))
+        if number >= 2 and self._widenings.random() < 0.3:
+            yield from self._widen()
         kind = draw.random()
         if number < 2 or kind < 0.6:
             for _ in range(draw.randint(1, 4)):
@@ -141,6 +145,16 @@ class _Scenario:
             yield Create(path, draw.choice(TYPES))
         else:
             yield Expire(draw.choice(self._groups), draw.choice((None, BETWEEN_ERAS)))
+
+    def _widen(self) -> Iterator[Step]:
+        """Mostly of a narrow series with points: alone, or with its namesakes in all devices."""
+        draw = self._widenings
+        every = list(self._database.series.values())
+        chosen = draw.choice(every + 20 * [series for series in every if series.data_type in WIDER and series.points])
+        data_type = draw.choice(TYPES + 10 * WIDER.get(chosen.data_type, ()))
+        namesakes = [series for series in every if series.measurement == chosen.measurement]
+        for series in draw.choice(([chosen], namesakes)):
+            yield Widen(series.path, data_type, draw.randrange(NODES))
 
     def _write(self) -> Step:
         draw = self._draw

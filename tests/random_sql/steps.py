@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+from iotdb_cluster.errors import RequestError, StatusCode
 from tests.random_sql import oracle
 from tests.random_sql.cluster import Cluster, Found
 from tests.random_sql.database import Database, Mistake, Value
@@ -104,6 +105,32 @@ class Drop:
 
     def play(self, cluster: Cluster, database: Database) -> None:
         cluster.do(str(self))
+
+
+@dataclass(frozen=True)
+class Widen:
+    """Another type for a series. The cluster must refuse it exactly if the database has not taken it."""
+
+    path: str
+    data_type: str
+    node: int
+
+    def __str__(self) -> str:
+        return f"ALTER TIMESERIES {self.path} SET DATA TYPE {self.data_type}"
+
+    def apply(self, database: Database) -> None:
+        database.widen(self.path, self.data_type)
+
+    def play(self, cluster: Cluster, database: Database) -> None:
+        is_possible = database.series[self.path].data_type == self.data_type
+        try:
+            cluster.session(self.node, "current").execute(str(self))
+        except RequestError as error:
+            if is_possible or error.code != StatusCode.METADATA_ERROR:
+                raise Wrong(f"answered {error}") from None
+            return
+        if not is_possible:
+            raise Wrong("expected a refusal")
 
 
 @dataclass(frozen=True)

@@ -227,6 +227,18 @@ def pipes_of_format_7(session, turn, address):
         session.execute(f"DROP DATABASE {source}")
 
 
+def widenings_of_format_7(session, turn):
+    """Each round widens the series of the round before, and one of its own. `kept` shares their files and types."""
+    names, types = ["i", "n", "f"], ["INT32", "INT64", "FLOAT"]
+    for device in ("kept", f"d{turn - 1}", f"d{turn}"):
+        columns = [[turn, -(2**31)], [turn, 2**60], [0.1, turn]]
+        session.insert_tablet(f"root.widened.{device}", names, types, [turn, 100 * turn], columns)
+    session.execute(f"ALTER TIMESERIES root.widened.d{turn}.i SET DATA TYPE INT64")
+    session.insert_row(f"root.widened.d{turn}", 7, ["i"], [2**40])
+    session.execute(f"ALTER TIMESERIES root.widened.d{turn - 1}.* SET DATA TYPE DOUBLE")
+    session.insert_row(f"root.widened.d{turn - 1}", turn - 1, names, [0.5, 1.5, 0.1])
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -249,3 +261,4 @@ if __name__ == "__main__":
                 pipes_of_format_6(session, turn, address)
             if number >= 7:
                 pipes_of_format_7(session, turn, address)
+                widenings_of_format_7(session, turn)
