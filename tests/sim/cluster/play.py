@@ -9,6 +9,7 @@ from tests.sim.cluster.crowd import CrowdWorld
 from tests.sim.cluster.growth import MovingWorld, ReplicaWorld
 from tests.sim.cluster.spreading import MoveCrashWorld, SpreadWorld
 from tests.sim.cluster.thresholds import thresholds_of
+from tests.sim.cluster.widening import WideningWorld
 from tests.sim.cluster.world import Result, World
 
 MOVING_EVERY = 8
@@ -26,6 +27,9 @@ MOVE_CRASHES_EVERY = 8
 CROWD_EVERY = 16
 """Of so many seeds one has clients that write at the same moment through one node."""
 
+WIDENING_EVERY = 16
+"""Of so many seeds one widens series while they are written."""
+
 SPARSE_EVERY = 3
 """Of so many seeds one stores all rows with a gap as sparse rows. Its few series would never be sparse otherwise."""
 
@@ -41,6 +45,8 @@ def world_of(seed: int) -> type[World]:
         world = MoveCrashWorld
     if seed % CROWD_EVERY == CROWD_EVERY - 3:
         world = CrowdWorld
+    if seed % WIDENING_EVERY == WIDENING_EVERY - 5:
+        world = WideningWorld
     return world
 
 
