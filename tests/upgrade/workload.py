@@ -213,6 +213,15 @@ def pipes_of_format_6(session, turn, address):
     session.insert_row("root.piped.d", first + 50, ["v"], [-1.5])
 
 
+def queries_of_format_7(session, turn):
+    """A continuous query with a bound for the gaps of its meters. No window is due before 2100."""
+    if turn == 1:
+        session.execute(
+            f"CREATE CQ used RESAMPLE BOUNDARY {YEAR_2100} BEGIN SELECT increase(n, 'restarts'='false') "
+            "INTO root.db6.used(n) FROM root.hours.d GROUP BY(1h) END"
+        )
+
+
 def pipes_of_format_7(session, turn, address):
     """A pipe protects a value and a tag of its target. That of the first turn then ends with its database."""
     source, target = f"root.source{turn}", f"root.target{turn}"
@@ -260,5 +269,6 @@ if __name__ == "__main__":
                 jobs_of_format_6(session, turn)
                 pipes_of_format_6(session, turn, address)
             if number >= 7:
+                queries_of_format_7(session, turn)
                 pipes_of_format_7(session, turn, address)
                 widenings_of_format_7(session, turn)
