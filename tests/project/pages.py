@@ -24,6 +24,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.standard_sql.engine import Engine, parse
@@ -135,7 +136,7 @@ class Reader:
 
     def _standard_sql(self, code: str) -> list[list[str]]:
         query = parse(without_macros(code, "2024-03-05T00:00:00Z", "2024-03-06T00:00:00Z"))
-        with Session(self.actual[NODE], dialect="current") as session, closing(Engine(session)) as engine:
+        with InternalSession(self.actual[NODE], dialect="current") as session, closing(Engine(session)) as engine:
             engine.search_path, engine.time_zone = engine.schemas(), ZONE
             result = engine.execute(query)
             rows = [list(map(_postgres_text_of, row.values())) for batch in result for row in batch.to_pylist()]
