@@ -4,13 +4,16 @@ import json
 import shutil
 import subprocess
 import sys
+from contextlib import ExitStack
 from types import SimpleNamespace
 
+import psycopg
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_6, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
+from tests.pipe.rig import SOURCE, TARGET, Site, pipe_line
 from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
 from tests.upgrade.content import as_printed_now, content_at
@@ -20,6 +23,7 @@ from tests.upgrade.releases import (
     RELEASE_0_3_0,
     Machine,
     Release,
+    free_ports,
     kill_all,
     wait_until_changed,
     wait_until_settled,
@@ -44,9 +48,9 @@ def upgrade_of(machine):
     return found["format"], found["upgrade_complete"], sorted(node["release"] for node in found["nodes"])
 
 
-def restart(machine, release, machines):
+def restart(machine, release, machines, **settings):
     machine.stop()
-    machine.start(release, machines, log_keep_entries=200)
+    machine.start(release, machines, log_keep_entries=200, **settings)
     meta = f"{machine.host}:{machine.meta_port}"
     wait_for(lambda: command("status", "--check", "--meta", meta).returncode == 0, "it has caught up", 120)
 
@@ -124,6 +128,48 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     newcomer.start(old, [first, second], joins=True)
     assert 2 == newcomer.process.wait(120)
     assert f"install release {VERSION} or later" in newcomer.log()
+
+
+def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path):
+    """The centre and the sender keep release 0.5.0."""
+    old = Release.unpacked(FORMAT_6, tmp_path)
+    headquarters = Machine(tmp_path / "centre", "127.0.0.1")
+    with ExitStack() as stack:
+        stack.callback(kill_all, [headquarters])
+        headquarters.start(old, [headquarters])
+        for machine in machines:
+            machine.start(old, machines)
+        wait_until_settled(machines)
+        wait_until_settled([headquarters])
+        addresses = [(machine.host, machine.client_port) for machine in machines]
+        edge = stack.enter_context(Site(addresses, SOURCE, repeatable=True))
+        sums = stack.enter_context(Site(addresses, "root.sums"))
+        centre = stack.enter_context(Site([(headquarters.host, headquarters.client_port)], TARGET))
+        edge.execute(f"CREATE DATABASE {SOURCE} WITH DATA_REGION_GROUP_NUM=3")
+        edge.execute(f"CREATE CQ sums BEGIN SELECT sum(**) INTO root.sums.::(::) FROM {SOURCE} GROUP BY(1h) END")
+        words = pipe_line(edge.nodes, centre.nodes, "--every 500ms").split()[1:]
+        sender = stack.enter_context(old.python("-m", "iotdb_cluster.cli.main", *words))
+        stack.callback(sender.kill)
+        series = [f"press.d{device}.v" for device in range(40)]
+        (pg_port,) = free_ports("127.0.0.1", 1)
+
+        def write_and_compare(turn):
+            edge.insert_rows([(f"{SOURCE}.{name.removesuffix('.v')}", turn, ["v"], [1.5]) for name in series])
+            points = {(name, time): 1.5 for name in series for time in range(1, turn + 1)}
+            wait_for(lambda: points == centre.content(), "the pipe has sent them")
+            wait_for(lambda: {(name, 0): 1.5 * turn for name in series} == sums.content(), "the sums have them")
+            ((count,),) = edge.query(f"SELECT count(v) FROM {SOURCE}.press.* GROUP BY LEVEL = 1")
+            assert len(points) == count
+
+        write_and_compare(1)
+        for turn, machine in enumerate(machines, 2):
+            restart(machine, THIS, machines, pg_port=pg_port if machine is machines[0] else 0)
+            write_and_compare(turn)
+            with psycopg.connect(host="127.0.0.1", port=pg_port, user="root", password="root", dbname="plant") as port:
+                assert (turn * len(series),) == port.execute("SELECT count(*) FROM press WHERE v > 1").fetchone()
+        wait_for(lambda: upgrade_of(machines[0])[0] == NEWEST_FORMAT, "the upgrade is complete", 120)
+        write_and_compare(5)
+        assert [] == edge.rows("SHOW PIPE LOSSES") + edge.rows("SHOW CQ LOSSES")
 
 
 def test_nodes_come_and_go_in_a_half_upgraded_cluster(machines, tmp_path):
