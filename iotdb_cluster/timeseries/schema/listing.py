@@ -1,5 +1,6 @@
 """Lists and counts the matches of a pattern in a database. Only what is taken from a list is looked at."""
 
+import itertools
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
@@ -312,22 +313,24 @@ class _Walk:
 
 def _merged(rows: Iterator[Listed], later: Iterable[_Source]) -> Iterator[Listed]:
     """Merge sorted rows. The `later` ones come with rising lower bounds, and none is begun before it is needed."""
-    waiting: list[tuple[Listed, Iterator[Listed]]] = []
+    waiting: list[tuple[Listed, int, Iterator[Listed]]] = []
+    # The sums of a node's own series and of its children may be equal rows, and sources cannot be compared.
+    tie_breakers = itertools.count()
 
     def take_from(source: Iterator[Listed]) -> None:
         if (row := next(source, None)) is not None:
-            heappush(waiting, (row, source))
+            heappush(waiting, (row, next(tie_breakers), source))
 
     take_from(rows)
     for first, source in chain(later, [(inf, iter(()))]):
         while waiting and waiting[0][0].created < first:
-            row, earlier = heappop(waiting)
+            row, _, earlier = heappop(waiting)
             yield row
             # Usually many rows of one source follow each other. They need not pass through the heap.
             end = min(first, waiting[0][0].created) if waiting else first
             for row in earlier:
                 if row.created >= end:
-                    heappush(waiting, (row, earlier))
+                    heappush(waiting, (row, next(tie_breakers), earlier))
                     break
                 yield row
         take_from(source)
