@@ -64,7 +64,8 @@ class DiskRoom:
         self._reserve_bytes = context.settings.disk_reserve_mb * MIB
         self._free_bytes = 0
         self._checked_at_ms: int | None = None
-        self._reported_at_ms: int | None = None
+        self._reported_to: NodeId | None = None
+        self._reported_at_ms = 0
         self._full_until_ms: dict[NodeId, int] = {}
         self._is_refusing = False
         self._short_leader_since_ms: int | None = None
@@ -182,8 +183,10 @@ class DiskRoom:
         if leader is None or leader == self._context.me.identifier:
             return
         self._short_leader_since_ms = None
-        if self._reported_at_ms is not None and now_ms - self._reported_at_ms < CHECK_INTERVAL_MS:
+        # A new leader hears it at once. Until then, it would append inserts that it cannot commit.
+        if leader == self._reported_to and now_ms - self._reported_at_ms < CHECK_INTERVAL_MS:
             return
+        self._reported_to = leader
         self._reported_at_ms = now_ms
         address = self._context.address_book.find(leader)
         if address is not None and self.is_short:

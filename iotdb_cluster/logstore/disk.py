@@ -74,7 +74,7 @@ class RealAppendFile:
 
     def _write_at(self, data: Bytes, position: int) -> None:
         write = partial(_write_all, self._descriptor, data, position)
-        if position + len(data) <= self._filled_to or not self._ballast.is_needed_for(len(data)):
+        if not self._ballast.is_needed_for(len(data)):
             write()
             return
         # A network file system may report the failure of an earlier write with this one. Repeating it would hide that.
