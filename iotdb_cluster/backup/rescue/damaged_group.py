@@ -138,7 +138,8 @@ class GroupRescue:
         self._findings.note_lost(
             f"the schema of {self._databases(manifest)}, but no point. Series lack their aliases, tags and attributes, "
             "and those without points are gone. DATE becomes INT32, TIMESTAMP INT64, and BLOB and STRING become TEXT. "
-            "A series that had several types of numbers gets the widest one that its points have"
+            "A series that had several types of numbers gets the widest one that its points have. If that is DOUBLE, "
+            "integers beyond 2^53 may be rounded"
         )
 
     # -- the log
