@@ -97,7 +97,7 @@ def test_the_backup_is_due_on_every_day_of_a_year(tmp_path, monkeypatch, zone):
 def test_a_failed_backup_is_repeated_but_not_for_a_failed_publish(tmp_path):
     write_units(tmp_path)
     unit = (tmp_path / "iotdb-backup.service").read_text()
-    script = re.search(r"/bin/sh -c '(.*)'", unit)[1].replace("$$", "$")
+    script = re.search(r"/bin/sh -c '([^']*)'", unit)[1].replace("$$", "$")
     command = ["/bin/sh", "-c", script, "-", "false"]
     assert FAILED_AFTER_BACKUP == subprocess.run(command, env={"PUBLISH_ARGUMENTS": "copy"}, check=False).returncode
     assert {"Restart=on-failure", f"RestartPreventExitStatus={FAILED_AFTER_BACKUP}"} < set(unit.splitlines())

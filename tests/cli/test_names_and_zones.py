@@ -79,13 +79,13 @@ def test_a_series_is_read_by_its_name_with_and_without_quotes(run: Run, series: 
 
 def test_what_an_import_prints_can_be_put_into_a_statement(run: Run) -> None:
     Path("in.csv").write_text("time,speed km/h\n1,20\n")
-    said = run("import", "in.csv", "--prefix", "root.print.press-1").stderr
-    assert "  DOUBLE: root.print.`press-1`.`speed km/h`" in said.splitlines()
-    refused = str(run("import", "in.csv", "--prefix", "root.print.press-1", "--types", "speed km/h=TEXT").exception)
-    removal = refused.partition("'")[2].partition("'")[2].partition("'")[2].partition("'")[0]
-    assert removal == "DELETE TIMESERIES root.print.`press-1`.`speed km/h`"
-    done(run("sql", "-e", removal))
-    assert [] == rows(run, "SHOW TIMESERIES root.print")
+    words = "import", "in.csv", "--prefix", "root.print.press-1", "--types"
+    said = run(*words, "speed km/h=INT32").stderr
+    assert "  INT32: root.print.`press-1`.`speed km/h`" in said.splitlines()
+    widening = "ALTER TIMESERIES root.print.`press-1`.`speed km/h` SET DATA TYPE DOUBLE"
+    assert f"'{widening}'" in str(run(*words, "speed km/h=DOUBLE").exception)
+    done(run("sql", "-e", widening))
+    done(run(*words, "speed km/h=DOUBLE"))
 
 
 def test_tab_finds_a_name_that_needs_quotes_without_typing_them() -> None:

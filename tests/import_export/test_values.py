@@ -91,7 +91,7 @@ def test_a_word_that_would_make_text_of_values_is_refused(read, monkeypatch, cel
 
 
 def test_a_mark_for_no_value_is_not_stored_in_a_series_that_has_become_text(read):
-    with pytest.raises(ValueRefused, match="is TEXT in the cluster, where --null has no effect.*DELETE TIMESERIES"):
+    with pytest.raises(ValueRefused, match="is TEXT in the cluster, where --null has no effect.*Change a type"):
         read(table(x=["1", "MM"]), no_value=["MM"], store=Store({"x": "TEXT"}))
 
 

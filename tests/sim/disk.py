@@ -234,7 +234,8 @@ class SimDisk:
 
     def flip_somewhere(self, path: str) -> int:
         """Flip a random bit of a file, but not in the zeros at its end, which hold nothing; returns the offset."""
-        offset = self._random.randrange(len(self._file(path).content.rstrip(b"\0")))
+        content = self._file(path).content
+        offset = self._random.randrange(len(content.rstrip(b"\0") or content))
         self.flip(path, offset, 1 << self._random.randrange(8))
         return offset
 
