@@ -11,7 +11,7 @@ import structlog
 
 from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
 from iotdb_cluster.query.answer import Answer
-from iotdb_cluster.query.context import QueryContext, QueryTooLong
+from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.cursors import OpenQueries, OpenQuery
 from iotdb_cluster.query.node_parts import NodeParts
 from iotdb_cluster.query.plan.planner import QueryPlanner
@@ -158,7 +158,8 @@ class Statements:
 
     def _end_failed(self, query: OpenQuery, error: BaseException) -> None:
         self.queries.end(query, "it failed")
-        if isinstance(error, QueryTooLong):
+        # The time may also run out while the query waits for another node. That wait has an error of its own.
+        if isinstance(error, RequestError) and (error.code == StatusCode.TIME_OUT or not query.context.left_ms):
             log.warning(
                 "query_timed_out", user=query.user, address=query.listed.address, statement=query.listed.statement
             )

@@ -138,10 +138,12 @@ def test_before_format_7_other_nodes_name_no_user(desk: Desk, monkeypatch: pytes
     assert [None, b"root"] == [row[5] for row in desk.root.rows("SHOW QUERIES")]
 
 
-def test_a_timeout_is_logged_with_its_user(desk: Desk) -> None:
+@pytest.mark.parametrize("timeout_ms", [1, 1_000], ids=["while it waits for a leader", "while it computes"])
+def test_a_timeout_is_logged_with_its_user(desk: Desk, timeout_ms: int) -> None:
     endless = f"SELECT count(s + 1) FROM root.watched.d0 GROUP BY ([0, {10**18}), 1ms) HAVING count(s + 1) > 1"
-    request = IDL.TSExecuteStatementReq(sessionId=0, statement=endless, statementId=1, fetchSize=1, timeout=1_000)
+    request = IDL.TSExecuteStatementReq(sessionId=0, statement=endless, statementId=1, fetchSize=1, timeout=timeout_ms)
     with capture_logs() as events:
-        desk.root.client.executeStatementV2(request)
-    (event,) = [event for event in events if event["event"] == "query_timed_out"]
-    assert ("root", "127.0.0.1", endless) == (event["user"], event["address"], event["statement"])
+        response = desk.root.client.executeStatementV2(request)
+    timeouts = [event for event in events if event["event"] == "query_timed_out"]
+    logged = [(event["user"], event["address"], event["statement"]) for event in timeouts]
+    assert [("root", "127.0.0.1", endless)] == logged, response.status.message
