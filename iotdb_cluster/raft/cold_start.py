@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from iotdb_cluster.raft.messages import Verdict, VoteRequest
 from iotdb_cluster.raft.state import GroupState
-from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.identity import EntryId, NodeId
 
 WAIT_TIMEOUTS = 3
 """The shortest wait, in maximum election timeouts. A node that runs asks for votes several times meanwhile."""
@@ -33,6 +33,8 @@ class ColdStart:
         self._unheard = self.peers
         """Replaced, not changed, because reports read it in other threads."""
         self._ahead_since_ms: dict[NodeId, int] = {}
+        self._newcomer_positions: dict[NodeId, EntryId] = {}
+        """The longer logs of candidates that this copy does not know."""
         self._majority_since_ms: int | None = None
 
     def note_answer(self, peer: NodeId, verdict: Verdict) -> None:
@@ -49,7 +51,20 @@ class ColdStart:
         position = self._state.voting_position
         if request.last > position:
             self._note_ahead(request.candidate)
-        return Verdict.LOG_MISMATCH if request.pre and request.last < position else None
+            if request.candidate not in self.peers:
+                self._newcomer_positions[request.candidate] = request.last
+        is_behind = request.last < position or self._is_behind_newcomer(request.last)
+        return Verdict.LOG_MISMATCH if request.pre and is_behind else None
+
+    def _is_behind_newcomer(self, last: EntryId) -> bool:
+        """A candidate cannot ask a node that joined after its copy was taken. So this member responds for that node.
+
+        It does so only for one wait, because the newcomer may have stopped since.
+        """
+        return any(
+            last < position and self._state.now_ms < self._ahead_since_ms[newcomer] + self._wait_ms
+            for newcomer, position in self._newcomer_positions.items()
+        )
 
     def _note_ahead(self, peer: NodeId) -> None:
         self._ahead_since_ms.setdefault(peer, self._state.now_ms)

@@ -15,10 +15,14 @@ RULES = {
     "yields_to_longer_log": "a response that names a longer log does not end the wait",
     "asks_all_nodes": "a candidate also asks the nodes that are no voters in its own log",
     "compares_with_strangers": "a node names its longer log even to a candidate that has left in that log",
+    "speaks_for_newcomers": "a node names the longer log of a newcomer, which the candidate may not know",
     "ends_the_wait": "the wait for a node that is off ends",
 }
 
 NODES = frozenset(range(3))
+
+NEWCOMER, WITNESS = 2, 1
+"""With `has_newcomer`, older copies do not know that node. It starts first, and only the witness has heard it."""
 
 
 class Entry(NamedTuple):
@@ -71,7 +75,8 @@ def with_item(items, at, item):
 
 
 class Model:
-    def __init__(self, without=None, entries=3):
+    def __init__(self, without=None, entries=3, *, has_newcomer=False):
+        self.has_newcomer = has_newcomer
         self.holds = {rule: rule != without for rule in RULES}
         self.most_entries = entries
 
@@ -135,6 +140,8 @@ class Model:
             return
         own = start.disks[start.candidate]
         asked = NODES if self.holds["asks_all_nodes"] else own.voters
+        if self.has_newcomer and not any(NEWCOMER in entry.voters for entry in own.log):
+            asked -= {NEWCOMER}
         for node in (asked & start.running) - start.responded:
             yield f"{node} responds", start._replace(responded=start.responded | {node}), None
         yield "it tries again later", Start(start.disks, start.running), None
@@ -152,6 +159,10 @@ class Model:
         return asked <= start.responded and not (is_behind and self.holds["yields_to_longer_log"])
 
     def names_longer_log(self, start, node):
+        has_heard = self.has_newcomer and node == WITNESS and NEWCOMER in start.running
+        tells = has_heard and (node == start.candidate or self.holds["speaks_for_newcomers"])
+        if tells and self.names_longer_log(start, NEWCOMER):
+            return True
         disk = start.disks[node]
         compares = start.candidate in disk.voters or self.holds["compares_with_strangers"]
         return compares and disk.position > start.disks[start.candidate].position

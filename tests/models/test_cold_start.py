@@ -39,3 +39,9 @@ def test_the_group_goes_on_from_its_most_complete_log(voters, entries):
 )
 def test_a_rule_left_out_is_found(rule, voters, entries):
     assert faults_of(cold_start.Model(rule, entries), voters)
+
+
+@pytest.mark.slow
+def test_a_candidate_hears_of_a_newcomer_that_its_copy_does_not_know():
+    assert faults_of(cold_start.Model("speaks_for_newcomers", 2, has_newcomer=True), {0, 1})
+    assert [] == faults_of(cold_start.Model(entries=2, has_newcomer=True), {0, 1})
