@@ -30,6 +30,8 @@ DEVICES = ("a", "b")
 def plant(request, tmp_path):
     """A cluster with 96 MB of random values in files of 8 MB, and the first timestamp."""
     settings = {"disk_reserve_mb": RESERVE_MB, "segment_max_mb": 4, "log_keep_mb": 2, "memtable_limit_mb": 16}
+    # The node keeps the files of a backup for so long after their last read.
+    settings["snapshot_timeout_ms"] = 15_000
     cluster = LocalCluster.open(tmp_path / "cluster", node_count=request.param, settings=settings, with_gateways=True)
     with running_on_small_disks(cluster):
         yield cluster, load(cluster)

@@ -57,7 +57,10 @@ def _waiting(space: WaitingSpace) -> str:
         case Wait.SCATTERED:
             return f"{points} stay, because they are only a small part of their files."
         case Wait.READERS:
-            return f"{points} wait for the end of the queries, backups or copies that still read their files."
+            return (
+                f"{points} wait for the queries, backups or copies that still read their files. A backup keeps them "
+                "for snapshot_timeout_ms after its end, by default ten minutes."
+            )
         case Wait.DAMAGE:
             return f"{points} wait for the repair of a damaged file."
         case Wait.LOG:
