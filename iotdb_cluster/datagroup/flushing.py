@@ -347,6 +347,8 @@ class Flusher:
         if isinstance(job, FlushJob):
             self._flushed_at_ms = self._member.context.clock.now_ms()
         job.finish()
+        # The next job must not count on the room that this one has used.
+        self._member.room.measure()
         self._shorten_log()
         self._sender.send_waiting(self._member)
         waiters, self._waiters = self._waiters, []

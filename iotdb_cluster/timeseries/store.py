@@ -390,7 +390,9 @@ class GroupStore(StoreReads):
     def begin_reclaim(self, reclaim: Reclaim, is_out_of_room: Callable[[], bool]) -> CompactionJob | None:
         """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`."""
         self._check_idle()
-        choice = self._reclaimer.choose(chain.from_iterable(self._usable_files().values()), reclaim)
+        files = chain.from_iterable(self._usable_files().values())
+        # A file that a reader holds would stay beside its new copy, and the last room would be gone.
+        choice = self._reclaimer.choose((source for source in files if not self._is_pinned(source)), reclaim)
         if choice is None:
             return None
 
@@ -410,9 +412,14 @@ class GroupStore(StoreReads):
             yield WaitingSpace(Wait.READERS, pinned_bytes)
         for files in databases:
             usable = undamaged(files, self._place.health.damaged)
-            yield from self._reclaimer.waiting(usable, reclaim)
+            yield from self._reclaimer.waiting((source for source in usable if not self._is_pinned(source)), reclaim)
+            if held_bytes := sum(map(deleted_bytes, filter(self._is_pinned, usable))):
+                yield WaitingSpace(Wait.READERS, held_bytes)
             if blocked_bytes := sum(map(deleted_bytes, files[: len(files) - len(usable)])):
                 yield WaitingSpace(Wait.DAMAGE, blocked_bytes)
+
+    def _is_pinned(self, source: Indexed) -> bool:
+        return self._state.pins[source[0].directory_path] > 0
 
     def _usable_files(self) -> dict[str, Sequence[Indexed]]:
         """The files that may be compacted. While a move is new, the manifest does not name its files yet."""

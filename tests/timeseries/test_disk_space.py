@@ -250,3 +250,12 @@ def test_files_that_a_reader_holds_are_reported(devices):
 def test_the_points_of_a_dropped_database_need_no_room_for_their_flush(devices):
     devices.write(rows("d", *range(100, 200)), DeleteStorageGroupPlan("root.sg"))
     assert 0 == devices.store.flush_bytes
+
+
+def test_a_file_that_a_backup_holds_is_not_written_again_on_a_full_disk(devices):
+    with devices.store_snapshot():
+        devices.write(DeletePlan(1000, "root.sg.e"))
+        devices.flush()
+        assert not reclaims(devices, ROOMY)
+        assert [Wait.READERS] == waits(devices, ROOMY)
+    assert reclaims(devices, ROOMY)
