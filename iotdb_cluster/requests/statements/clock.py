@@ -2,7 +2,7 @@
 
 from iotdb_cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.controllers.guarded_time import base_at
-from iotdb_cluster.errors import MetadataRefused
+from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.metagroup.member import plan_of
 from iotdb_cluster.metagroup.time_base import TimeBase
 from iotdb_cluster.query.node_parts import NodeParts
@@ -24,6 +24,14 @@ NOTABLE_DELAY = 0.01
 
 async def accept_clock(update: UpdateContext, statement: AcceptClock) -> None:
     """Trust the clock as it is, and expire by it. Unless the statement names that time, only say what this would do."""
+    try:
+        await _accept_once(update, statement)
+    except ChangeRunning:
+        # The leader has recorded the time meanwhile, as it does right after a jump. Nothing has changed yet.
+        await _accept_once(update, statement)
+
+
+async def _accept_once(update: UpdateContext, statement: AcceptClock) -> None:
     node = update.node
     time_ns = await agreed_time_ns(node.context, node.cluster)
     await node.cluster.catch_up(update.deadline)
