@@ -85,6 +85,23 @@ def test_accepting_a_jump_first_says_what_it_would_delete():
     assert (DAYS - 10, []) == (scene.count, scene.warnings())
 
 
+def test_accepting_a_jump_succeeds_although_the_leader_has_just_recorded_the_time():
+    scene = ClockScene()
+    scene.switch_off(10 * 24)
+    payload_after = TimeBase.payload_after
+    outdated_bases = [None]
+
+    def first_after_an_outdated_base(base, stored):
+        is_first_acceptance = outdated_bases and not base.ahead_ms
+        return payload_after(base, outdated_bases.pop() if is_first_acceptance else stored)
+
+    with patch.object(TimeBase, "payload_after", first_after_an_outdated_base):
+        outcome = scene.attempt("ACCEPT CLOCK AT now()", scene.nodes[0])
+    assert not isinstance(outcome, Exception), outcome
+    assert [] == outdated_bases
+    assert DAYS - 10 == scene.count
+
+
 def test_a_wrong_time_that_was_accepted_refuses_no_write_and_can_be_taken_back():
     scene = ClockScene(has_ttl=False)
     scene.set_error(10 * YEAR_MS)
