@@ -74,12 +74,24 @@ def run_in_parallel(attempts: Mapping[Failover[Login], Attempt], *, repeatable: 
 
     if len(attempts) == 1:
         return [run(failover, attempt) for failover, attempt in attempts.items()]
+
+    # The pool does not wait for a thread whose start Ctrl+C has interrupted. So no call begins before all have started.
+    may_begin = Event()
+
+    def run_in_thread(failover: Failover[Login], attempt: Attempt) -> RequestError | None:
+        may_begin.wait()
+        if is_interrupted.is_set():
+            raise InterruptedError
+        return run(failover, attempt)
+
     with ThreadPoolExecutor(len(attempts), "leader") as threads:
         try:
-            calls = [threads.submit(run, failover, attempt) for failover, attempt in attempts.items()]
+            calls = [threads.submit(run_in_thread, failover, attempt) for failover, attempt in attempts.items()]
+            may_begin.set()
             wait(calls)
         except BaseException:
             is_interrupted.set()
+            may_begin.set()
             for login in [failover.connection for failover in attempts]:
                 if login is not None:
                     login.client.interrupt()

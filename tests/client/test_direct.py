@@ -335,3 +335,23 @@ def test_ctrl_c_ends_all_calls_and_none_is_repeated(plant) -> None:
     is_over.set()
     assert [] == [thread for thread in threading.enumerate() if thread.name.startswith("leader")]
     assert not set(rows_of(1)) & set(times_at(ports[0]))
+
+
+def test_ctrl_c_during_the_start_of_a_thread_lets_no_call_begin(plant, monkeypatch) -> None:
+    """The pool does not know that thread yet, so it would not wait for its call."""
+    ports, session = plant
+    start = threading.Thread.start
+    started = []
+
+    def interrupted_start(thread):
+        start(thread)
+        if thread.name.startswith("leader"):
+            started.append(thread)
+            thread.join(0.2)  # That is time enough for a call, if the thread makes one.
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(threading.Thread, "start", interrupted_start)
+    with pytest.raises(KeyboardInterrupt):
+        session.insert_table(table())
+    started[0].join(WAIT_S)
+    assert [[], [], []] == received(ports)
