@@ -21,8 +21,9 @@ from iotdb_cluster.client.admin.node_changes import Removal, RemovalResult
 from iotdb_cluster.client.session import Session
 
 REPLICAS, GROWN = 3, 6
-CLIENTS, REQUESTS, ROUNDS, WARM_UP = 24, 1_200, 2, 2
-TABLE_LOAD = 4_800
+CLIENTS, REQUESTS, WARM_UP = 24, 600, 2
+SPREAD_REQUESTS = 1_200
+TABLE_LOAD = 2_400
 """In thousands of rows. Tables are so cheap that the last flush would decide the figure of a shorter load."""
 IDLE_S = 4.0
 CHANGE_TIMEOUT_S, PAUSE_S = 1_200, 0.1
@@ -37,9 +38,9 @@ class _Case(NamedTuple):
     load: int = REQUESTS
     has_group_for_each_node: bool = False
 
-    def requests_of_each(self, run: Run, rounds: int = 1) -> int:
-        """How many requests each client sends in a round."""
-        return max(1, run.scaled(self.load) // (self.clients * self.size * rounds))
+    def requests_of_each(self, run: Run) -> int:
+        """How many requests each client sends."""
+        return max(1, run.scaled(self.load) // (self.clients * self.size))
 
 
 def _direct_tables(port: int, database: str, *, begin_ms: int, rows: int) -> Iterator[None]:
@@ -55,19 +56,12 @@ def _direct_tables(port: int, database: str, *, begin_ms: int, rows: int) -> Ite
             yield
 
 
-def _tables_of(size: int) -> _Case:
-    writer = partial(_direct_tables, rows=size * writers.ROWS)
-    return _Case(writer, clients=2, size=size, load=TABLE_LOAD, has_group_for_each_node=True)
-
-
 _RECORDS = _Case(writers.records)
-_CASES: Mapping[str, Callable[[int], _Case]] = {
-    "tablets": lambda nodes: _Case(partial(writers.tablets, is_current=True, devices=writers.FLEET)),
-    "1,000 devices a request": lambda nodes: _RECORDS,
-    "tables of 1,000 rows a group": _tables_of,
-    "tables of 24,000 rows": lambda nodes: _tables_of(24),
+_CASES = {
+    "tables": _Case(partial(_direct_tables, rows=12 * writers.ROWS), clients=8, size=12, load=TABLE_LOAD),
+    "tablets": _Case(partial(writers.tablets, is_current=True, devices=writers.FLEET)),
+    "`insertRecords`": _RECORDS,
 }
-"""The clients for a cluster of so many nodes."""
 
 
 def scaling(run: Run) -> None:
@@ -75,21 +69,29 @@ def scaling(run: Run) -> None:
     # The clusters take turns, and only one runs at a time. The heartbeats of all would overload a small machine.
     for cluster in run.clusters:
         cluster.stop()
-    for name, case_for in _CASES.items():
+    for name, case in _CASES.items():
         if run.only not in name:
             continue
-        used_s = {cluster: np.zeros(len(cluster.local.nodes)) for cluster in run.clusters}
-        work_s = {cluster: used.copy() for cluster, used in used_s.items()}
-        for _, cluster in itertools.product(range(ROUNDS), run.clusters):
-            case = case_for(len(cluster.local.nodes))
-            each_count = case.requests_of_each(run, ROUNDS)
-            thousands = case.clients * case.size * ROUNDS * each_count
-            used, idle = _round(cluster, case, each_count)
-            # Each round has new nodes in new places, so they are matched by their load.
-            used_s[cluster] += np.sort(used) / thousands
-            work_s[cluster] += np.sort(used - idle) / thousands
-        _add_busiest(run, name, used_s)
-        _add_busiest(run, f"{name}, without idle time", work_s)
+        best_ms = {}
+        for cluster in run.clusters:
+            by_default = _busiest_ms(run, cluster, f"{name}, default groups", case)
+            divided = case._replace(has_group_for_each_node=True)
+            with_more_groups = _busiest_ms(run, cluster, f"{name}, a group for each node", divided)
+            best_ms[cluster] = min(by_default, with_more_groups)
+        _add_ratios(run, f"{name}, the better of both", best_ms)
+
+
+def _busiest_ms(run: Run, cluster: Cluster, name: str, case: _Case) -> float:
+    """Add the figures of a case. Returns the CPU time of the busiest node for 1,000 rows."""
+    each_count = case.requests_of_each(run)
+    thousands = case.clients * case.size * each_count
+    used_s, idle_s = _round(cluster, case, each_count)
+    used_ms = 1000 * used_s / thousands
+    idle_ms = 1000 * idle_s / thousands
+    run.add(f"{name}, CPU ms", cluster, used_ms.max())
+    run.add(f"{name}, CPU ms without idle time", cluster, (used_ms - idle_ms).max())
+    run.add(f"{name}, CPU ms of the average node", cluster, used_ms.mean())
+    return float(used_ms.max())
 
 
 def _round(cluster: Cluster, case: _Case, each_count: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
@@ -117,18 +119,15 @@ def _idle_shares(cluster: Cluster) -> NDArray[np.float64]:
     return (np.array(cluster.cpu_s_by_node()) - before_s) / IDLE_S
 
 
-def _add_busiest(run: Run, name: str, used_s: Mapping[Cluster, NDArray[np.float64]]) -> None:
-    for cluster, used in used_s.items():
-        run.add(f"{name}, CPU ms of the busiest node", cluster, 1000 * used.max())
-        run.add(f"{name}, CPU ms of the average node", cluster, 1000 * used.mean())
-    for base in (cluster for cluster in used_s if len(cluster.local.nodes) == REPLICAS):
-        for cluster, used in used_s.items():
-            run.add(f"{name}, against {base.name}", cluster, used.max() / used_s[base].max())
+def _add_ratios(run: Run, name: str, used_ms: Mapping[Cluster, float]) -> None:
+    for base in (cluster for cluster in used_ms if len(cluster.local.nodes) == REPLICAS):
+        for cluster, used in used_ms.items():
+            run.add(f"{name}, against {base.name}", cluster, used / used_ms[base])
 
 
 def spread(run: Run) -> None:
     """The bytes of each node for one database. The cluster of three nodes then grows and shrinks."""
-    each_count = _RECORDS.requests_of_each(run)
+    each_count = _RECORDS._replace(load=SPREAD_REQUESTS).requests_of_each(run)
     for cluster in run.clusters:
         _load(cluster, _connect(cluster, _RECORDS, each_count), each_count)
         _add_shares(run, cluster, "")
