@@ -10,7 +10,7 @@ import psutil
 
 from bench.about import about, stolen_percent
 from bench.page import as_table, record
-from bench.run import Result, Run
+from bench.run import Result, Run, combined
 from bench.systems import BESIDE, system_of
 from bench.systems.cluster import Cluster
 from bench.workloads import WORKLOADS
@@ -26,6 +26,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run each workload on empty servers, and print its table."""
     parser = _parser()
     options = parser.parse_args(arguments)
+    if options.runs < 1:
+        parser.error(f"--runs {options.runs}: give 1 or more")
     for name in options.workloads:
         for other in options.beside:
             kind, colon, number = other.partition(":")
@@ -34,8 +36,11 @@ def main(arguments: Sequence[str] | None = None) -> None:
             if (kind in BESIDE) == bool(colon) or (colon and not number.isdigit()):
                 parser.error(f"--beside {other}: write one of {', '.join(BESIDE)}")
     for name in options.workloads:
-        with tempfile.TemporaryDirectory(prefix="bench-", dir=options.dir) as directory:
-            result = _measure(name, options, Path(directory))
+        results = []
+        for _ in range(options.runs):
+            with tempfile.TemporaryDirectory(prefix="bench-", dir=options.dir) as directory:
+                results.append(_measure(name, options, Path(directory)))
+        result = combined(results)
         print(as_table(result))
         if options.page:
             record(name, result, is_partial=bool(options.only))
@@ -55,6 +60,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--nodes", type=int, action="append", help="size of our cluster; may be repeated")
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies the amount of data (default: 1)")
     parser.add_argument("--seconds", type=float, default=4.0, help="length of each burst of writes (default: 4)")
+    parser.add_argument("--runs", type=int, default=1, help="repeats each workload, and shows where the runs differ")
     parser.add_argument("--only", default="", help="of the rates and queries, only those whose names contain this")
     parser.add_argument("--dir", type=Path, help="directory for the data; its disk is measured (default: temporary)")
     parser.add_argument("--page", action="store_true", help="write bench/results/ and docs/performance.md")

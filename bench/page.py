@@ -19,13 +19,15 @@ MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n)(?P<table>.*?)
 SUMMARY = re.compile(r"(?P<mark><!-- summary -->\n).*?(?=<!-- end -->)", re.DOTALL)
 EARLIER_RELEASE = re.compile(r"\d+ nodes? of .+")
 """The name of an `EarlierRelease`, such as "1 node of 0.4.0"."""
+RANGE_FROM = 1.2
+"""A cell shows the range of its runs if the greatest figure is more than so many times the least."""
 
 
 def record(workload: str, result: Result, *, is_partial: bool) -> None:
     """Replace the recorded result of a workload, and its table. A partial result replaces only its rows."""
     file = RESULTS / f"{workload}.json"
     if is_partial and file.exists():
-        result = result | {"figures": json.loads(file.read_text(encoding="utf-8"))["figures"] | result["figures"]}
+        result = _with_other_rows(result, json.loads(file.read_text(encoding="utf-8")))
     # A result that does not fill its table and its rows of the summary must not replace one that does.
     for match in MARKED.finditer(PAGE.read_text(encoding="utf-8")):
         if match["workload"] == workload:
@@ -35,6 +37,16 @@ def record(workload: str, result: Result, *, is_partial: bool) -> None:
             _summary_row(headline, result)
     file.write_text(json.dumps(result, indent=2) + "\n", encoding="utf-8")
     PAGE.write_text(as_page(), encoding="utf-8")
+
+
+def _with_other_rows(partial: Result, recorded: Result) -> Result:
+    """A partial result, and the recorded rows that it lacks."""
+    kept_ranges = {case: row for case, row in recorded.get("ranges", {}).items() if case not in partial["figures"]}
+    return partial | {
+        "runs": min(partial.get("runs", 1), recorded.get("runs", 1)),
+        "figures": recorded["figures"] | partial["figures"],
+        "ranges": kept_ranges | partial.get("ranges", {}),
+    }
 
 
 def as_page() -> str:
@@ -65,7 +77,7 @@ def _summary_row(headline: Headline, result: Result | None) -> str:
             "which the summary repeats: add it to that table, or edit bench/summary.py"
         )
     value = result["figures"][headline.case][headline.system]
-    figure = _cell(value)
+    figure = _cell(result, headline.case, headline.system)
     if value is not None:
         figure += f" {headline.unit}"
     conditions = f"{headline.system}, {headline.conditions}"
@@ -102,11 +114,13 @@ def as_table(result: Result) -> str:
     figures = result["figures"]
     systems = _systems_of(result)
     caption = f"{about['version']}, {about['measured_at'][:10]}, {about['cores']} cores"
+    if result.get("runs", 1) > 1:
+        caption += f", {result['runs']} runs"
     if result["scale"] != 1:
         caption += f", `--scale {result['scale']}`"
     lines = [f"| {' | '.join([caption, *systems])} |", "|---" + "|--:" * len(systems) + "|"]
     for case, row in figures.items():
-        cells = [_cell(row[system]) if system in row else "" for system in systems]
+        cells = [_cell(result, case, system) if system in row else "" for system in systems]
         lines.append(f"| {' | '.join([case, *cells])} |")
     return "\n".join(lines) + "\n\n"
 
@@ -115,7 +129,15 @@ def _systems_of(result: Result) -> list[str]:
     return list(dict.fromkeys(system for row in result["figures"].values() for system in row))
 
 
-def _cell(value: float | None) -> str:
+def _cell(result: Result, case: str, system: str) -> str:
+    """The median of the runs, or their range if they differ."""
+    least, greatest = result.get("ranges", {}).get(case, {}).get(system, (0, 0))
+    if greatest - least > (RANGE_FROM - 1) * abs(least):
+        return f"{_figure(least)} to {_figure(greatest)}"
+    return _figure(result["figures"][case][system])
+
+
+def _figure(value: float | None) -> str:
     """A figure with two significant digits. Runs differ too much for a third."""
     if value is None:
         return "refused"

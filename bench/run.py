@@ -1,5 +1,6 @@
 """One run of a workload: its systems, its options and its figures."""
 
+import statistics
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -9,7 +10,10 @@ from bench.systems.cluster import Cluster
 from bench.systems.system import System
 
 Result = dict[str, Any]
-"""`about` the machine, the `scale` and `seconds` of the run, and its `figures`."""
+"""`about` the machine, the `scale` and `seconds` of the run, and its `figures`.
+
+The result of several runs also has the number of `runs`, and the `ranges` of the figures.
+"""
 
 
 @dataclass(slots=True)
@@ -33,6 +37,27 @@ class Run:
 
     def add(self, case: str, system: System, value: float | None) -> None:
         """Keep a figure with three significant digits, and show it at once."""
-        value = None if value is None else float(f"{value:.3g}")
+        value = None if value is None else _rounded(value)
         self.figures.setdefault(case, {})[system.name] = value
         print(f"{system.name}: {case}: {value}", file=sys.stderr, flush=True)
+
+
+def combined(results: Sequence[Result]) -> Result:
+    """The median and the range of each figure in several runs. A refusal in any run counts for all."""
+    if len(results) == 1:
+        return results[0]
+    figures: dict[str, dict[str, float | None]] = {}
+    ranges: dict[str, dict[str, list[float]]] = {}
+    for case, row in results[0]["figures"].items():
+        figures[case] = dict.fromkeys(row)
+        ranges[case] = {}
+        for system in row:
+            values = [result["figures"][case][system] for result in results]
+            if None not in values:
+                figures[case][system] = _rounded(statistics.median(values))
+                ranges[case][system] = [min(values), max(values)]
+    return results[-1] | {"runs": len(results), "figures": figures, "ranges": ranges}
+
+
+def _rounded(value: float) -> float:
+    return float(f"{value:.3g}")

@@ -9,6 +9,7 @@ import pytest
 
 from bench import page
 from bench.answers import check, check_rows
+from bench.run import combined
 from bench.summary import Headline
 from tests.project.pages import PROJECT
 
@@ -89,6 +90,28 @@ def test_the_results_and_the_terminal_keep_what_the_page_leaves_out(small_page):
 def test_a_figure_has_two_significant_digits(value, expected):
     table = page.as_table({"about": ABOUT, "scale": 1, "figures": {"case": {"ours": value}}})
     assert f"| case | {expected} |" == table.splitlines()[2]
+
+
+def runs_of(values, case="shown"):
+    return combined([{"about": ABOUT, "scale": 1, "figures": {case: {"ours": value}}} for value in values])
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [([100, 119, 112], "110"), ([130, 100, 110], "100 to 130"), ([0, 0, 2], "0 to 2.0"), ([5, None, 5], "refused")],
+)
+def test_runs_that_differ_give_a_range(values, expected):
+    caption, _, row = page.as_table(runs_of(values)).strip().splitlines()
+    assert "| 9.0, 2030-01-02, 2 cores, 3 runs | ours |" == caption
+    assert f"| shown | {expected} |" == row
+
+
+def test_a_partial_run_replaces_the_ranges_of_its_own_rows_only(small_page):
+    page.record("some", runs_of([10, 20]), is_partial=False)
+    page.record("some", runs_of([50], "other"), is_partial=True)
+    assert "| shown | 10 to 20 |" in small_page.read_text()
+    page.record("some", runs_of([50]), is_partial=True)
+    assert "| shown | 50 |" in small_page.read_text()
 
 
 HEADLINE = Headline("[Writes](#writes)", "some", "shown", "ours", "rows/s", "one client")
