@@ -184,7 +184,10 @@ class Container:
 
     def pid_of(self, unit: str) -> int:
         """0 if the unit does not run."""
-        return int(self.shell(f"systemctl show --property MainPID --value {unit}"))
+        return int(self.property_of(unit, "MainPID"))
+
+    def property_of(self, unit: str, name: str) -> str:
+        return self.shell(f"systemctl show --property {name} --value {unit}").strip()
 
     def show_journal(self) -> None:
         """pytest shows it if a test has failed."""

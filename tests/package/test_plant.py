@@ -5,14 +5,17 @@ The nodes run on three machines. A fourth has the broker, and a single node as t
 
 import csv
 import json
+import os
 import re
 import subprocess
 import sys
+import time
 from contextlib import contextmanager
 from itertools import pairwise
 
 import pytest
 
+from iotdb_cluster.backup.archive import open_archive
 from tests.package.containers import network_of, wait_until
 from tests.package.sensors import DIRECT, PUBLISHED, START_MS
 from tests.project.pages import PROJECT
@@ -22,6 +25,8 @@ pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(2_400)]
 NODE = "iotdb-cluster"
 CA_FILE = "/etc/iotdb-cluster/tls/ca.pem"
 SUBSCRIBER = "iotdb-mqtt@hall"
+BACKUP = "iotdb-backup"
+RELOAD_LATER = "run 'systemctl daemon-reload' later"
 
 
 def test_the_life_of_a_plant(base, packages, tmp_path):
@@ -52,7 +57,7 @@ def test_the_life_of_a_plant(base, packages, tmp_path):
             assert (expected, expected) == (points_of(node, DIRECT), points_of(node, PUBLISHED))
         at_centre = [device.replace("root.plant", "root.ulm") for device in (DIRECT, PUBLISHED)]
         wait_until(lambda: [expected] * 2 == [points_of(server, each) for each in at_centre], "the centre has all")
-        first.shell("systemctl start iotdb-backup")
+        back_up_with_mistakes(first)
         first.shell("iotdb-cluster restore /mnt/backups --database root.plant --as root.restored")
         assert expected == points_of(first, "root.restored.press")
 
@@ -112,13 +117,45 @@ def set_up_pipe(first, server):
 
 
 def crash_and_boot(nodes):
+    """The power is off over night. The machine with the backup returns first, and finds no majority."""
+    first, *others = nodes
+    made = backup_count(first)
     for node in nodes:
         node.kill()
     for node in nodes:
         node.cut_power()
-    for node in nodes:
+    two_days_ago = time.time() - 2 * 86_400
+    os.utime(first.root / f"var/lib/systemd/timers/stamp-{BACKUP}.timer", (two_days_ago, two_days_ago))
+    short_pause = first.root / f"etc/systemd/system/{BACKUP}.service.d/pause.conf"
+    short_pause.parent.mkdir()
+    short_pause.write_text("[Service]\nRestartSec=10\n")
+
+    first.boot()
+    wait_until(lambda: "auto-restart" == first.property_of(BACKUP, "SubState"), "the missed backup has failed")
+    for node in others:
         node.boot()
-    wait_until(lambda: 0 == nodes[0].attempt("iotdb-cluster status --check").returncode, "the cluster is back")
+    wait_until(lambda: 0 == first.attempt("iotdb-cluster status --check").returncode, "the cluster is back")
+    wait_until(lambda: first.property_of(BACKUP, "SubState") in ("dead", "failed"), "the backup was repeated")
+    assert made < backup_count(first)
+    short_pause.unlink()
+    first.shell("systemctl daemon-reload")
+
+
+def back_up_with_mistakes(machine):
+    """A run without a backup is repeated. One that fails only after its backup is not."""
+    file = machine.root / "etc/iotdb-cluster/backup.env"
+    correct = file.read_text()
+    made = backup_count(machine)
+
+    def run_with(line):
+        file.write_text(f"{correct}\n{line}\n")
+        # After a failure, `start` would wait for the repetition.
+        machine.attempt(f"timeout 300 systemctl restart {BACKUP}")
+        return machine.property_of(BACKUP, "SubState"), backup_count(machine) - made
+
+    assert ("auto-restart", 0) == run_with("IOTDB_PASSWORD=mistyped")
+    assert ("failed", 1) == run_with("PUBLISH_ARGUMENTS=/usr/read-only")
+    assert ("dead", 2) == run_with("")
 
 
 def upgrade(node, package):
@@ -160,19 +197,32 @@ def check_priorities(node):
 
 
 def purge_and_install_again(machine, package):
-    for action in ("remove", "purge"):
-        printed = machine.shell(f"apt-get {action} iotdb-cluster")
-        assert "the data is kept in /var/lib/iotdb-cluster" in printed
-        assert "the configuration is kept in /etc/iotdb-cluster" in printed
-        assert 0 == machine.pid_of(NODE)
-    assert "" == machine.shell("find /usr /etc/systemd /etc/apt -name '*iotdb*'")
-    machine.receive(package)
-    machine.follow("deploy.md", "On each machine: install")
+    with failing_reloads(machine):
+        for action in ("remove", "purge"):
+            printed = machine.shell(f"apt-get {action} iotdb-cluster")
+            assert "the data is kept in /var/lib/iotdb-cluster" in printed
+            assert "the configuration is kept in /etc/iotdb-cluster" in printed
+            assert RELOAD_LATER in printed
+            assert 0 == machine.pid_of(NODE)
+        assert "" == machine.shell("find /usr /etc/systemd /etc/apt -name '*iotdb*'")
+        machine.receive(package)
+        assert RELOAD_LATER in machine.follow("deploy.md", "On each machine: install")
+    machine.shell("systemctl daemon-reload")
     # The scripts find the configuration and the Python of the package.
     machine.shell("runuser -u iotdb -- /usr/share/iotdb-cluster/sbin/start-node.sh -d")
     machine.shell("/usr/share/iotdb-cluster/sbin/stop-node.sh")
     machine.shell("systemctl enable --now iotdb-cluster")
     wait_until(lambda: 0 == machine.attempt("iotdb-cluster status --check").returncode, "the node is back")
+
+
+@contextmanager
+def failing_reloads(machine):
+    """systemd refuses to reload, for example, while /run is nearly full. That must not fail dpkg."""
+    first_in_path = machine.root / "usr/sbin/systemctl"
+    first_in_path.write_text('#!/bin/sh\n[ "$1" != daemon-reload ] && exec /bin/systemctl "$@"\n')
+    first_in_path.chmod(0o755)
+    yield
+    first_in_path.unlink()
 
 
 # ---- what the steps look at
@@ -229,7 +279,12 @@ with Session("{machine.address}:55560", *login, ca_file="{CA_FILE}", dialect="cu
     for row in session.query("SELECT level FROM {device}"):
         print(*row, sep=",")
 END"""
-    return [(int(time), float(value)) for time, value in csv.reader(machine.shell(code).splitlines())]
+    return [(int(at), float(value)) for at, value in csv.reader(machine.shell(code).splitlines())]
+
+
+def backup_count(machine):
+    with open_archive(str(machine.root / "mnt/backups"), to_write=False) as archive:
+        return len(list(archive.readable(lambda damage: pytest.fail(str(damage)))))
 
 
 def revisions_in(machine, unit):
