@@ -17,6 +17,7 @@ from iotdb_cluster.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.transfer.pull import pull_file
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -64,6 +65,10 @@ def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buc
 
 def uncovered(parts: Iterable[Part]) -> Buckets:
     return ALL_BUCKETS.difference(*(part.buckets for part in parts))
+
+
+def losses_in(parts: Iterable[Part]) -> set[FileLoss]:
+    return {loss for part in parts for database in part.content.databases for loss in database.losses}
 
 
 def expired_times(state: MetaState, path: str, parts: Sequence[Part]) -> dict[str, int]:

@@ -1,4 +1,4 @@
-"""Removes old generations, except those that a restore needs.
+"""Removes old generations, except those that a restore needs, and the last ones that have the rows of a lost file.
 
 A restore cannot lock the backup: a bucket has no locks, and an interrupted restore has no process. So it adds a marker,
 and then reads its generation. Pruning removes a generation, and then reads the markers again. Therefore either the
@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from iotdb_cluster.backup.archive import GENERATIONS, Archive, number_of
+from iotdb_cluster.backup.last_copies import last_copies
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.metagroup.backups import Origin
 from iotdb_cluster.metagroup.state import MetaState
@@ -52,19 +53,19 @@ def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], 
 
 
 def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Corruption], None]) -> list[str]:
-    """Keep the newest readable generations, and those that restores need. Returns a line about each older one.
+    """Keep the newest readable generations, and those that are still needed. Returns a line about each older one.
 
     `state` is that of the cluster. It knows its unfinished restores, even if they could not write a marker.
     """
     oldest = min((number_of(each.name) for each in islice(archive.readable(on_damage), keep)), default=0)
     old = [name for name in archive.names() if number_of(name) < oldest]
-    reasons = _reasons_to_keep(archive, state)
+    reasons = _reasons_of_losses(archive) | _reasons_of_restores(archive, state)
     for name in [name for name in old if name not in reasons]:
         path = f"{GENERATIONS}/{name}"
         content = archive.place.read(path)
         archive.place.remove(path)
         if name in archive.markers():
-            reasons = _reasons_to_keep(archive, state) | reasons
+            reasons = _reasons_of_restores(archive, state) | reasons
             archive.place.write(path, content)
     archive.remove_files_except(archive.readable(lambda damage: None))
     left = set(archive.names())
@@ -76,7 +77,18 @@ def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Co
     ]
 
 
-def _reasons_to_keep(archive: Archive, state: MetaState) -> dict[str, str]:
+def _reasons_of_losses(archive: Archive) -> dict[str, str]:
+    place = archive.place.name
+    advice: dict[str, list[str]] = {}
+    for copy in last_copies(archive.readable(lambda damage: None)):
+        advice.setdefault(copy.name, []).append(copy.advice(place))
+    return {
+        name: f"{'. '.join(sentences)}. Once a newer backup has them, delete {place}/{GENERATIONS}/{name}"
+        for name, sentences in advice.items()
+    }
+
+
+def _reasons_of_restores(archive: Archive, state: MetaState) -> dict[str, str]:
     reasons = {
         name: f"a restore of it runs, or was interrupted. If that was given up, delete {archive.place.name}/{marker}"
         for name, marker in archive.markers().items()

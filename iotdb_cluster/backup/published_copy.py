@@ -2,6 +2,8 @@
 
     DIRECTORY/date=YYYY-MM-DD/data.parquet              a day; replaced by one rename, so no reader counts a row twice
     _outside_calendar/DIRECTORY.{before,after}.parquet  the points before the year 1, and after the year 9999
+    _before_loss/ID/...                                 some days, as they were before the cluster lost a data file
+    .published/loss-ID                                  exists once these days are saved
     .published/DIRECTORY.json                           the record of what the days were made from
     .published/keep-expired                             exists if the copy keeps expired points
 
@@ -13,6 +15,7 @@ import json
 import re
 import shutil
 import unicodedata
+from collections.abc import Iterable
 from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from itertools import chain, count
@@ -21,11 +24,13 @@ from pathlib import Path
 from iotdb_cluster.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, day_of, directory_of
 from iotdb_cluster.backup.places import Place
 from iotdb_cluster.timeseries.memory.deletions import Span
+from iotdb_cluster.types.lost_files import FileLoss
 
 RECORDS = ".published"
 DAY_FILE = "data.parquet"
 ALL_DAYS = (BEFORE_CALENDAR, AFTER_CALENDAR)
 _SET_ASIDE = "_outside_calendar"
+_BEFORE_LOSS = "_before_loss"
 _KEEP_EXPIRED = "keep-expired"
 _PART = f"{RECORDS}/part"
 _NUMBER = re.compile(r"\.\.\d+\Z")
@@ -104,12 +109,30 @@ class PublishedCopy:
         if place.disk.exists(path) and filecmp.cmp(place.disk.root / path, new, shallow=False):
             place.release(path)
             return False
-        with new.open("rb") as source, closing(place.disk.append(_PART, truncate_to=0)) as part:
+        self._put(new, path)
+        return True
+
+    def knows(self, loss: FileLoss) -> bool:
+        return _marker_of(loss) in self.place.sizes(RECORDS)
+
+    def save_before_loss(self, database: str, days: Iterable[int], loss: FileLoss) -> str:
+        """Copy days to a directory that no later run changes, and return it. No day may change until this has ended."""
+        directory = f"{_BEFORE_LOSS}/{loss.id.hex()}"
+        for day in days:
+            path = self.path_of(database, day)
+            self.place.fetch(path)
+            self._put(self.place.disk.root / path, f"{directory}/{path}")
+            self.place.release(path)
+        self.place.write(f"{RECORDS}/{_marker_of(loss)}", b"")
+        return directory
+
+    def _put(self, file: Path, path: str) -> None:
+        place = self.place
+        with file.open("rb") as source, closing(place.disk.append(_PART, truncate_to=0)) as part:
             shutil.copyfileobj(source, part)
             part.sync()
         place.disk.rename(_PART, path)
         place.store(path)
-        return True
 
     def remove_day(self, database: str, day: int) -> None:
         path = self.path_of(database, day)
@@ -126,6 +149,10 @@ class PublishedCopy:
             self.place.remove_directory(directory)
         self.place.remove(f"{RECORDS}/{directory}.json")
         del self.records[database], self._directories[database]
+
+
+def _marker_of(loss: FileLoss) -> str:
+    return f"loss-{loss.id.hex()}"
 
 
 def _folded(name: str) -> str:

@@ -12,7 +12,7 @@ from typing import Any
 from iotdb_cluster.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, DayFormat, by_day
 from iotdb_cluster.backup.device_tags import DeviceTags
 from iotdb_cluster.backup.expired_points import published_schema, widened_columns, with_expired_rows
-from iotdb_cluster.backup.parts import OfferedPart, Part, expired_times
+from iotdb_cluster.backup.parts import OfferedPart, Part, expired_times, losses_in
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
 from iotdb_cluster.backup.rows import final_rows, interleaved
@@ -24,7 +24,9 @@ from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.wording import counted
 
 WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""
@@ -86,6 +88,9 @@ class Publisher:
         before = self.copy.records.get(path, Record())
         update = self._prepare(path, parts, before)
         update.changed, form = changed, update.form
+        for loss in sorted(losses_in(parts)):
+            if not self.copy.knows(loss):
+                self._save_last_copy(update, loss)
         days_of = {(part, file): form.days_of(file) for part in parts for file in part.content.files}
         inputs = {_input_digest(*each): days for each, days in days_of.items()}
         columns = self._columns_digest(path, form, parts)
@@ -125,6 +130,16 @@ class Publisher:
             widened = widened_columns(copy.place, kept, update.form)
             update.form = new_form(published_schema(copy.place, kept[0]), widened)
         return update
+
+    def _save_last_copy(self, update: _Update, loss: FileLoss) -> None:
+        lost_days = [(update.form.day_at(span.first), update.form.day_at(span.last)) for span in loss.spans]
+        days = [day for day in sorted(update.days) if any(first <= day <= last for first, last in lost_days)]
+        directory = self.copy.save_before_loss(update.path, days, loss)
+        if days:
+            self.progress.say(
+                f"{update.path} has lost a data file. {self.copy.place.name}/{directory} keeps "
+                f"{counted(len(days), 'day')} from before that, which may be the last copy of the lost points"
+            )
 
     def _columns_digest(self, path: str, form: DayFormat, parts: Sequence[Part]) -> str:
         """If it changes, every day may differ."""

@@ -14,7 +14,9 @@ from rich.filesize import decimal
 from iotdb_cluster.backup.archive import GENERATIONS, Archive, BackupGeneration, number_of, open_archive, time_of
 from iotdb_cluster.backup.backups import back_up, damage_in
 from iotdb_cluster.backup.decoded_size import DECODED_MAX_MB, USUAL_BYTES
+from iotdb_cluster.backup.last_copies import last_copies
 from iotdb_cluster.backup.merges import MergeOptions
+from iotdb_cluster.backup.parts import losses_in
 from iotdb_cluster.backup.places import open_place, scratch_disk
 from iotdb_cluster.backup.pruning import held, prune
 from iotdb_cluster.backup.published_copy import RECORDS, PublishedCopy
@@ -188,6 +190,7 @@ def restore(
         if as_ is not None and len(paths) != 1:
             raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
         targets = {path: stored_path(as_ or path) for path in paths}
+        _mention_last_copies(archive, generation, paths, bar)
         if merge:
             chosen = [Pattern.of_statement(stored_path(pattern)) for pattern in patterns or ()]
             span = _span_of(start, end, time_zone, generation.state.precision)
@@ -215,6 +218,14 @@ def restore(
             if not (databases or as_):
                 restorer.restore_accounts()
                 restorer.restore_rules(with_ttl=not without_ttl)
+
+
+def _mention_last_copies(archive: Archive, chosen: BackupGeneration, paths: Sequence[str], bar: ProgressBar) -> None:
+    """A nightly backup may have run between the loss of a file and the merge that should bring its rows back."""
+    if any(losses_in(chosen.databases[path]) for path in paths):
+        for copy in last_copies(archive.readable(lambda damage: bar.say(str(damage)))):
+            if copy.database in paths and number_of(copy.name) < number_of(chosen.name):
+                bar.say(copy.advice(archive.place.name))
 
 
 def _span_of(start: str, end: str, time_zone: str | None, precision: Precision) -> Span:

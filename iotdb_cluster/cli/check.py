@@ -32,8 +32,8 @@ Logs = dict[GroupId, RecoveredGroup]
 _REPAIRED_BY_OTHERS = "other nodes have its points; start the node, and it is repaired"
 
 _AFTER_SETTING_ASIDE = (
-    "next: pause 'backup --keep', 'publish' and the senders of pipes, because they could replace the last copy of "
-    "these rows. Then start the node. If a backup has the rows, 'iotdb-cluster restore BACKUP --merge' adds them"
+    "next: start the node. Backups, published days and the centres of pipes keep their copy of these rows. "
+    "If a backup has them, 'iotdb-cluster restore BACKUP --merge' adds them"
 )
 
 

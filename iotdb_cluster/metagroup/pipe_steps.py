@@ -8,11 +8,12 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.metagroup.losses import Loss, read_losses
 from iotdb_cluster.metagroup.pipe import IncomingPipe, PipeOptions, Sweep
 from iotdb_cluster.metagroup.pipe_notes import PipeNotes
-from iotdb_cluster.payloads.backlogs import encode_spans, read_spans
+from iotdb_cluster.payloads.backlogs import encode_file_loss, encode_spans, read_file_loss, read_spans
 from iotdb_cluster.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.lost_files import FileLoss
 
 NO_RECORD = -1
 
@@ -162,7 +163,17 @@ class PipeLossesCleared(NamedTuple):
         return b"\6" + text(self.name)
 
 
-PipeStep = PipeOpened | PipeAdvanced | PipeLinked | PipeAccepted | PipeDropped | PipeLossesCleared
+class SourceDamaged(NamedTuple):
+    """A database has lost files. The centres of its pipes may have the last copy of their rows."""
+
+    database: str
+    loss: FileLoss
+
+    def encode(self) -> bytes:
+        return b"\x08" + text(self.database) + encode_file_loss(self.loss)
+
+
+PipeStep = PipeOpened | PipeAdvanced | PipeLinked | PipeAccepted | PipeDropped | PipeLossesCleared | SourceDamaged
 
 _READERS: dict[int, Callable[[PayloadReader], PipeStep]] = {
     1: PipeOpened.read,
@@ -172,6 +183,7 @@ _READERS: dict[int, Callable[[PayloadReader], PipeStep]] = {
     5: lambda reader: PipeDropped(reader.text()),
     6: lambda reader: PipeLossesCleared(reader.text()),
     7: PipeAdvanced.read_with_notes,
+    8: lambda reader: SourceDamaged(reader.text(), read_file_loss(reader)),
 }
 
 
@@ -183,6 +195,8 @@ def read_pipe_step(reader: PayloadReader) -> PipeStep:
 
 
 def feature_of_step(step: PipeStep) -> Feature:
+    if isinstance(step, SourceDamaged):
+        return Feature.LOST_FILES
     return Feature.PIPE_NOTES if isinstance(step, PipeAdvanced) and not step.is_of_format_6 else Feature.PIPES
 
 

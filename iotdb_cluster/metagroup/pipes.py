@@ -21,9 +21,10 @@ from iotdb_cluster.metagroup.pipe_steps import (
     PipeOpened,
     PipeStep,
     Resync,
+    SourceDamaged,
     StepId,
 )
-from iotdb_cluster.payloads.reader import PayloadReader, each, text
+from iotdb_cluster.payloads.reader import PayloadReader, blob, each, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined, subtracted, within
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -43,6 +44,8 @@ class Pipes:
     """A loss for each outgoing pipe that has ended with its database. It stays until a person has dealt with it."""
     former_targets: frozenset[str] = frozenset()
     """The databases whose incoming pipe was dropped, as at a failover. This tells them from restored ones."""
+    known_losses: frozenset[tuple[str, bytes]] = frozenset()
+    """The database and the id of each `FileLoss` whose times the pipes have protected."""
 
     def __len__(self) -> int:
         return len(self.outgoing) + len(self.incoming)
@@ -88,6 +91,8 @@ class Pipes:
                 return self._without_dropped_source(name)
             case PipeLossesCleared(name):
                 return self._with([self.named(name)._replace(losses=())])
+            case SourceDamaged():
+                return self._after_damage(step)
             case _:
                 assert_never(step)
 
@@ -123,6 +128,13 @@ class Pipes:
             incoming=tuple(pipe for pipe in self.incoming if pipe.name != name),
             former_targets=self.former_targets | targets,
         )
+
+    def _after_damage(self, step: SourceDamaged) -> "Pipes":
+        key = (step.database, step.loss.id)
+        if key in self.known_losses:
+            return self
+        protecting = [_protecting(pipe, step.loss.spans) for pipe in self.readers_of(step.database)]
+        return replace(self._with(protecting), known_losses=self.known_losses | {key})
 
     def _expecting(self, step_id: StepId) -> Pipe:
         pipe = self.named(step_id.name)
@@ -182,6 +194,7 @@ class Pipes:
             incoming=tuple(pipe for pipe in self.incoming if pipe.target.path != database),
             dropped_sources=(*self.dropped_sources, *losses)[-OUTGOING_MAX:],
             former_targets=self.former_targets - {database},
+            known_losses=frozenset((path, loss_id) for path, loss_id in self.known_losses if path != database),
         )
 
     def _without_dropped_source(self, name: str) -> "Pipes":
@@ -216,6 +229,12 @@ class Pipes:
             raise MalformedInput(f"{reader.what}: {len(notes)} notes for {len(self.outgoing)} pipes")
         outgoing = tuple(pipe._replace(notes=of_pipe) for pipe, of_pipe in zip(self.outgoing, notes, strict=True))
         return Pipes(outgoing, self.incoming, read_losses(reader), frozenset(reader.each(reader.text, 4)))
+
+    def encode_known_losses(self) -> bytes:
+        return each(sorted(self.known_losses), lambda key: text(key[0]) + blob(key[1]))
+
+    def with_known_losses(self, reader: PayloadReader) -> "Pipes":
+        return replace(self, known_losses=frozenset(reader.each(lambda: (reader.text(), reader.blob()), 8)))
 
 
 def _losses_by_expiry(pipe: Pipe, step: ExpiryAllowed, before: Mapping[str, int]) -> list[Loss]:
@@ -293,6 +312,17 @@ def _linked(pipe: Pipe, step: PipeLinked) -> Pipe:
         pipe = pipe._replace(notes=pipe.notes._replace(protection=None))
     link = link._replace(target_id=step.target_id, checkpoint=step.checkpoint, unconfirmed=())
     return pipe._replace(changes=changes._replace(round=changes.round + 1), checks=checks, link=link)
+
+
+def _protecting(pipe: Pipe, spans: Sequence[Span]) -> Pipe:
+    """Adopt the target again, but only at these times. The new round makes a sender begin anew with that knowledge."""
+    protection = pipe.protection._replace(uncompared=joined([*pipe.protection.uncompared, *spans]))
+    return pipe._replace(
+        changes=pipe.changes._replace(round=pipe.changes.round + 1),
+        checks=pipe.checks.with_taken(spans),
+        link=pipe.link._replace(protected_ranges=joined([*pipe.link.protected_ranges, *spans]), is_adopted=True),
+        notes=pipe.notes._replace(protection=protection),
+    )
 
 
 def _with_losses(pipe: Pipe, new: Sequence[Loss]) -> Pipe:

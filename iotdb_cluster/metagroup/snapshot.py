@@ -54,6 +54,7 @@ JOBS_SECTION = "jobs"
 ZONES_SECTION = "zones"
 PIPES_SECTION = "pipes"
 PIPE_NOTES_SECTION = "pipe notes"
+LOST_FILES_SECTION = "lost files"
 TIME_BASE_SECTION = "time base"
 
 _POSITION = struct.Struct(">qq")
@@ -101,6 +102,7 @@ def encode_state(state: MetaState) -> bytes:
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
         PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
         PIPE_NOTES_SECTION: state.pipes.encode_notes(),
+        LOST_FILES_SECTION: bool(state.pipes.known_losses) and state.pipes.encode_known_losses(),
         TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
         ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
         UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
@@ -176,6 +178,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, pipes=read_all(Pipes.read, name, data))
     if name == PIPE_NOTES_SECTION:
         return replace(state, pipes=read_all(state.pipes.with_notes, name, data))
+    if name == LOST_FILES_SECTION:
+        return replace(state, pipes=read_all(state.pipes.with_known_losses, name, data))
     if name == UNKNOWN_DATABASES_SECTION:
         return replace(state, unknown_databases=read_all(UnknownDatabases.read, name, data))
     if name == MOVED_BUCKETS_SECTION:

@@ -64,6 +64,7 @@ from iotdb_cluster.metagroup.pipe_steps import (
     PipeLossesCleared,
     PipeOpened,
     PipeStep,
+    SourceDamaged,
     feature_of_step,
 )
 from iotdb_cluster.metagroup.pipes import Pipes
@@ -354,7 +355,15 @@ class MetaState:
                 return replace(self, jobs=self.jobs.after_report(change))
             case JobDropped(key):
                 return replace(self, jobs=self.jobs.without(key))
-            case PipeOpened() | PipeAdvanced() | PipeLinked() | PipeAccepted() | PipeDropped() | PipeLossesCleared():
+            case (
+                PipeOpened()
+                | PipeAdvanced()
+                | PipeLinked()
+                | PipeAccepted()
+                | PipeDropped()
+                | PipeLossesCleared()
+                | SourceDamaged()
+            ):
                 return self._after_pipe_step(change)
             case UnknownFound(number, databases):
                 self.require(Feature.UNKNOWN_DATABASES)

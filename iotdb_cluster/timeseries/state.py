@@ -183,6 +183,7 @@ class StoreState:
                     here.expired = min(here.expired, database.expired)
                     here.device_expiry = here.device_expiry.with_moved(database.device_expiry)
                     here.changes = here.changes.with_moved(database.changes)
+                    here.losses = tuple(dict.fromkeys([*here.losses, *database.losses]))
                 for run in database.runs:
                     self.schema.add_run(database.path, run)
                     self.journal.run_added(database.path, run)

@@ -313,10 +313,7 @@ class GroupStore(StoreReads):
         self._is_flush_requested = False
         self._chooser.note_flush(base.next_version)
         owners = {path: state.databases[path] for path in sorted(state.databases)}
-        databases = tuple(
-            DatabaseToFlush(it.path, it.files, it.frozen, it.expired, it.device_expiry, it.changes, it.generation)
-            for it in owners.values()
-        )
+        databases = tuple(DatabaseToFlush(it.path, it.files, it.frozen, it.bare_content()) for it in owners.values())
         schema_changes: Iterable[Change] = state.journal.take()
         if repaired := self.catalog.damage:
             base = replace(base, schema=None)

@@ -26,6 +26,7 @@ from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
 from iotdb_cluster.types.precision import LEAST_TIME
@@ -54,6 +55,10 @@ class StoreReads:
     def changes_of(self, database: str) -> ChangedRanges:
         found = self._state.databases.get(database)
         return ChangedRanges() if found is None else found.changes
+
+    def losses_of(self, database: str) -> tuple[FileLoss, ...]:
+        found = self._state.databases.get(database)
+        return () if found is None else found.losses
 
     def device_expiry_of(self, database: str) -> DeviceExpiry:
         found = self._state.databases.get(database)

@@ -110,6 +110,8 @@ class Feature(Enum):
 
     METER_QUERIES = FORMAT_7, "continuous queries with the newer options and reports of increase"
 
+    LOST_FILES = FORMAT_7, "pipes from a database that has lost a data file"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

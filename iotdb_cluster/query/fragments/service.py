@@ -41,10 +41,10 @@ from iotdb_cluster.timeseries.read.last_points import LastPoints, LastPointSearc
 from iotdb_cluster.timeseries.read.series_reader import SeriesReader
 from iotdb_cluster.timeseries.store import GroupStore
 from iotdb_cluster.types import paths
-from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.lost_files import DatabaseChanges
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import check_not_widened
 
@@ -86,14 +86,16 @@ class Fragments:
         member = await self._level(request, context.deadline, request.slots)
         return read_page(self._node, member, request, context)
 
-    async def changed_times(self, request: calls.ChangesRequest) -> Backlog | None:
+    async def changed_times(self, request: calls.ChangesRequest) -> DatabaseChanges | None:
         """None if the group has nothing of the database. Raises `SlotMoving` if a slot cannot be read here."""
         member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
         has_database = request.database in member.store.databases()
         backlog = member.store.changes_of(request.database).backlog
+        if losses := member.store.losses_of(request.database):
+            self._node.cluster.ready_state().require(Feature.LOST_FILES)
         check_held(member, request.slots)
         check_known(member, request.slots, request.slot_count)
-        return backlog if has_database else None
+        return DatabaseChanges(backlog, losses) if has_database else None
 
     async def last_points(self, request: calls.LastPointsRequest) -> bytes:
         """The last points of the first series, encoded. Raises `SlotMoving` if a slot cannot be read here."""

@@ -12,11 +12,11 @@ from iotdb_cluster.query.predicates import Predicate
 from iotdb_cluster.query.refusal_log import Writer
 from iotdb_cluster.query.result_bytes import PackedRows
 from iotdb_cluster.timeseries.read.last_points import LastPoints, SeriesTable
-from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
+from iotdb_cluster.types.lost_files import DatabaseChanges
 from iotdb_cluster.types.refused_writes import RefusedWrite
 from iotdb_cluster.types.schema import DataType
 
@@ -165,7 +165,7 @@ class FragmentCalls(Protocol):
     async def scan_devices(self, at: Node, request: ScanRequest) -> DevicePage:
         """Since format 5. Raises `SlotMoving`."""
 
-    async def changed_times(self, at: Node, request: ChangesRequest) -> Backlog | None:
+    async def changed_times(self, at: Node, request: ChangesRequest) -> DatabaseChanges | None:
         """Since format 6. None if the group has nothing of the database. Raises `SlotMoving`."""
 
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:

@@ -1,5 +1,6 @@
 """The steps of a sender at the edge: it opens its pipe, and takes and finishes changed times."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
@@ -7,7 +8,7 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.metagroup.continuous_query_steps import PointsChanged
 from iotdb_cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.metagroup.pipe import PipeOptions, PipeView
-from iotdb_cluster.metagroup.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened
+from iotdb_cluster.metagroup.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, SourceDamaged
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import gather
@@ -19,9 +20,9 @@ from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.requests.permissions import READ_TIMESERIES
 from iotdb_cluster.requests.pipes.call import USE_PIPE, PipeCall, check_inside, check_namesake, database_in
 from iotdb_cluster.requests.regions import RegionPlan
-from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from iotdb_cluster.types.jobs import safe_text
+from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.pipes import check_pipe_name
 from iotdb_cluster.types.plans import TakeChangesPlan
@@ -44,8 +45,11 @@ async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
         with audited("CreatePipe", options, call.session.user, call.session.login.address):
             state = await call.enter(state, step)
     else:
-        if known.options.carries_deletes and not options.carries_deletes:
-            # From this step on, the pipe ignores deletes. Those from before must become pending, to be listed.
+        # If the pipe ignores deletes from this step on, those from before must become pending, to be listed.
+        ends_deletes = known.options.carries_deletes and not options.carries_deletes
+        # A sender with --once takes no changes after an error, but a node may have lost a file meanwhile.
+        is_after_error = not step.may_create
+        if ends_deletes or is_after_error:
             await node.group_client.retry_while_moving(partial(_collect, call, options.database), call.deadline)
         state = await call.enter(state, step)
     await GuardedExpiries(node.context, node.cluster, node.group_client).guard(options.database, call.deadline)
@@ -110,8 +114,12 @@ async def _collect_in(call: PipeCall, state: MetaState, database: str, group: Gr
     deadline = call.deadline
     request = ChangesRequest(group, CONSISTENCY_STRONG, 0, database, slots, state.slot_map.slot_count)
     for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
-        backlog = await _changes_of(call, request)
-        if backlog is None or (backlog.round and not backlog.taken and not backlog.waiting):
+        changes = await _changes_of(call, request)
+        if changes is None:
+            return
+        backlog, losses = changes
+        await _report_losses(call, state, database, losses)
+        if backlog.round and not backlog.taken and not backlog.waiting:
             return
         if backlog.taken:
             await client.one(META_GROUP, continuous_query_plan(PointsChanged(database, backlog.taken)), deadline)
@@ -121,7 +129,13 @@ async def _collect_in(call: PipeCall, state: MetaState, database: str, group: Gr
         await client.one(group, plan.encode(), deadline)
 
 
-async def _changes_of(call: PipeCall, request: ChangesRequest) -> Backlog | None:
+async def _report_losses(call: PipeCall, state: MetaState, database: str, losses: Iterable[FileLoss]) -> None:
+    for loss in losses:
+        if (database, loss.id) not in state.pipes.known_losses:
+            await call.enter(await call.fresh_state(), SourceDamaged(database, loss))
+
+
+async def _changes_of(call: PipeCall, request: ChangesRequest) -> DatabaseChanges | None:
     node = call.node
     context = call.catalog.finder.context
     if node.groups.reading(request.group) is None:

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.partition.slots import SLOT_COUNT
-from iotdb_cluster.payloads.backlogs import encode_backlog, read_backlog
+from iotdb_cluster.payloads.backlogs import encode_database_changes, read_database_changes
 from iotdb_cluster.payloads.device_scans import decode_scan, encode_scan
 from iotdb_cluster.payloads.devices import decode_page, encode_page
 from iotdb_cluster.payloads.filters import decode_filter, encode_filter
@@ -42,10 +42,10 @@ from iotdb_cluster.services.devices import scan_of
 from iotdb_cluster.services.peers.calls import PeerCalls
 from iotdb_cluster.services.peers.raft import Caller
 from iotdb_cluster.timeseries.read.last_points import LastPoints
-from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
+from iotdb_cluster.types.lost_files import DatabaseChanges
 from iotdb_cluster.types.refused_writes import RefusedWrite
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.wire import structs
@@ -92,7 +92,7 @@ class RemoteFragments:
             raise MalformedInput(f"the other node read {len(page.counts)} of {len(request.scan.devices)} devices")
         return page
 
-    async def changed_times(self, at: Node, request: ChangesRequest) -> Backlog | None:
+    async def changed_times(self, at: Node, request: ChangesRequest) -> DatabaseChanges | None:
         struct = structs.ChangedTimesRequest(
             header=self._header(request.group),
             database=request.database,
@@ -102,7 +102,7 @@ class RemoteFragments:
             deadline_ms=request.timeout_ms,
         )
         answer = await self._call(at, "changedTimes", struct, request.timeout_ms)
-        return read_all(read_backlog, "changed times", answer) if answer else None
+        return read_all(read_database_changes, "changed times", answer) if answer else None
 
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
         struct = structs.LastPointsRequest(
@@ -228,8 +228,8 @@ class FragmentService:
 
     async def changed_times(self, request: structs.ChangedTimesRequest, caller: Caller) -> bytes:
         asked = ChangesRequest(*_read(request), request.database, request.slots, max(request.slot_count, SLOT_COUNT))
-        backlog = await self._fragments.changed_times(asked)
-        return b"" if backlog is None else encode_backlog(backlog)
+        changes = await self._fragments.changed_times(asked)
+        return b"" if changes is None else encode_database_changes(changes)
 
     async def last_points(self, request: structs.LastPointsRequest, caller: Caller) -> bytes:
         asked = LastPointsRequest(*_read(request), decode_series(request.series), request.first, request.last)

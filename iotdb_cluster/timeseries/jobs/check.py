@@ -8,6 +8,7 @@ from iotdb_cluster.timeseries.parquet.file_health import ASIDE_DIRECTORY
 from iotdb_cluster.timeseries.parquet.manifest import (
     MANIFEST_FILE,
     MANIFEST_VERSION,
+    DatabaseContent,
     DataFile,
     Manifest,
     load_manifest,
@@ -15,9 +16,11 @@ from iotdb_cluster.timeseries.parquet.manifest import (
 )
 from iotdb_cluster.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.timeseries.schema.file import load_schema
+from iotdb_cluster.types.backlog import Span, joined
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import ROOT
 
 
@@ -102,8 +105,14 @@ def set_aside(disk: Disk, directory: str) -> list[DataFile]:
 
 
 def without_files(manifest: Manifest, gone: Container[DataFile]) -> Manifest:
-    databases = [
-        replace(database, files=tuple(file for file in database.files if file not in gone))
-        for database in manifest.databases
-    ]
-    return replace(manifest, databases=tuple(databases))
+    """The manifest after the loss of some files. It records the loss, so that no command replaces their last copy."""
+    return replace(manifest, databases=tuple(_after_loss(database, gone) for database in manifest.databases))
+
+
+def _after_loss(database: DatabaseContent, gone: Container[DataFile]) -> DatabaseContent:
+    lost = [file for file in database.files if file in gone]
+    if not lost:
+        return database
+    loss = FileLoss(lost[0].digest, joined(Span(file.min_time, file.max_time) for file in lost))
+    kept = tuple(file for file in database.files if file not in gone)
+    return replace(database, files=kept, losses=(*database.losses, loss))

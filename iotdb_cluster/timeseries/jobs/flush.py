@@ -10,8 +10,6 @@ from dataclasses import dataclass, field, replace
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Corruption, RequestError
-from iotdb_cluster.timeseries.changed_ranges import ChangedRanges
-from iotdb_cluster.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
@@ -36,7 +34,6 @@ from iotdb_cluster.timeseries.schema.file import (
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.generations import Generation
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,10 +109,7 @@ class DatabaseToFlush:
     path: str
     files: tuple[Indexed, ...]
     memory: MemoryTable
-    expired: int
-    device_expiry: DeviceExpiry
-    changes: ChangedRanges
-    generation: Generation
+    bare_content: DatabaseContent
 
 
 @dataclass(slots=True)
@@ -163,18 +157,7 @@ class FlushJob(Job):
             deletions = [each for each in task.base.deletions if concerns(each, database.path)]
             old = [found for each in database.files if (found := checked(each, deletions, clean)) is not None]
             files = task.files[database.path] = (*old, *(self._write(database) if database.memory else ()))
-            flushed = tuple(file for file, _ in files)
-            contents.append(
-                DatabaseContent(
-                    database.path,
-                    (),
-                    flushed,
-                    database.expired,
-                    database.device_expiry,
-                    database.changes,
-                    database.generation,
-                )
-            )
+            contents.append(replace(database.bare_content, files=tuple(file for file, _ in files)))
         changes = list(task.schema_changes)
         schema, self._next_file = save_changes(self._place, task.base.schema, changes, self._next_file)
         manifest = replace(

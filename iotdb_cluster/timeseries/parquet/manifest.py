@@ -27,6 +27,7 @@ from iotdb_cluster.types.format_1 import old_split, respelled
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.paths import check_database, check_pattern
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
@@ -80,6 +81,7 @@ class DatabaseContent:
     device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
     changes: ChangedRanges = field(default_factory=ChangedRanges)
     generation: Generation = OLD_GENERATION
+    losses: tuple[FileLoss, ...] = ()
 
     @property
     def widened(self) -> WidenedSeries:
@@ -230,6 +232,8 @@ def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
         found["refused"] = [database.device_expiry.number, sorted(database.device_expiry.refused.items())]
     if database.generation != OLD_GENERATION:
         found["generation"] = database.generation
+    if database.losses:
+        found["lost"] = [[loss.id.hex(), [[span.first, span.last] for span in loss.spans]] for loss in database.losses]
     return found
 
 
@@ -266,7 +270,12 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
         device_expiry = DeviceExpiry(device_expiry.times, _path_times(refused), _number(number))
     expired = _number(found.get("expired", NOTHING_DELETED))
     generation = _number(found.get("generation", OLD_GENERATION))
-    return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation)
+    losses = tuple(_loss(*entry) for entry in found.get("lost", ()))
+    return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation, losses)
+
+
+def _loss(digest: Any, spans: Any) -> FileLoss:
+    return FileLoss(bytes.fromhex(digest), tuple(Span(_number(first), _number(last)) for first, last in spans))
 
 
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> tuple[ChangedRanges, DeviceExpiry]:

@@ -14,6 +14,7 @@ from iotdb_cluster.timeseries.parquet.format import FileIndex
 from iotdb_cluster.timeseries.parquet.manifest import DatabaseContent, DataFile
 from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 
@@ -36,6 +37,7 @@ class Database:
     device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
     changes: ChangedRanges = field(default_factory=ChangedRanges)
     generation: Generation = OLD_GENERATION
+    losses: tuple[FileLoss, ...] = ()
     _sizes: tuple[tuple[Indexed, ...], list[int]] | None = None
 
     @classmethod
@@ -49,6 +51,18 @@ class Database:
             device_expiry=content.device_expiry,
             changes=content.changes,
             generation=content.generation,
+            losses=content.losses,
+        )
+
+    def bare_content(self) -> DatabaseContent:
+        """What a manifest says about the database, except for its files and series."""
+        return DatabaseContent(
+            self.path,
+            expired=self.expired,
+            device_expiry=self.device_expiry,
+            changes=self.changes,
+            generation=self.generation,
+            losses=self.losses,
         )
 
     def replace_files(self, before: Iterable[Indexed], after: Iterable[Indexed]) -> None:

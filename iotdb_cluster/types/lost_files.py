@@ -1,0 +1,21 @@
+"""The record of data files that a database has lost (docs/internals/storage.md, "Lost files")."""
+
+from typing import NamedTuple
+
+from iotdb_cluster.types.backlog import Backlog, Span
+
+
+class FileLoss(NamedTuple):
+    """Damaged files without a replica, which were set aside together. An older copy may be the last of their rows."""
+
+    id: bytes
+    """The digest of the first file."""
+    spans: tuple[Span, ...]
+    """They cover the times of all lost rows."""
+
+
+class DatabaseChanges(NamedTuple):
+    """What a data group tells a pipe about a database: the changes by its log, and those by damage."""
+
+    backlog: Backlog
+    losses: tuple[FileLoss, ...]

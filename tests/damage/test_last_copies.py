@@ -1,0 +1,126 @@
+"""After `check --set-aside`, backups, published days and the centres of pipes keep the rows that the node has lost."""
+
+import re
+from pathlib import Path
+
+import pyarrow.parquet as pq
+import pytest
+
+from tests.backup.conftest import Server, command
+from tests.damage.advice import words_of
+from tests.damage.faults import flip
+from tests.damage.history import points_of
+from tests.nodes.rig import new_nodes, running, wait_for
+from tests.pipe.rig import SOURCE, TARGET, Command, pipe_line, site
+
+pytestmark = pytest.mark.slow
+
+DAY_MS = 86_400_000
+SERIES = f"{SOURCE}.d.s"
+POINTS = {(SERIES, 1): 1.5, (SERIES, 2): 20.5, (SERIES, DAY_MS): 3.5}
+
+
+def write(server, rows):
+    server.sql(f"INSERT INTO {SOURCE}.d(time, s) VALUES {rows}", "FLUSH")
+
+
+def fill(server):
+    """The second file has a correction, and the only point of the second day."""
+    write(server, "(1, 1.5), (2, 2.5)")
+    write(server, f"(2, 20.5), ({DAY_MS}, 3.5)")
+
+
+def data_files(node):
+    return sorted(node.directory.glob(f"data/*/{SOURCE}/*.parquet"))
+
+
+def lose_newest_file(node):
+    node.stop()
+    flip(data_files(node)[-1], 0.5)
+    assert 0 == command("check", node.directory, "--set-aside").status
+    node.start()
+    wait_for(lambda: node.is_ready, "the node is ready")
+
+
+def generations():
+    return [int(line.split()[0]) for line in command("backup", "nightly", "--list").out.splitlines()]
+
+
+def published_values(directory):
+    return [
+        value for path in sorted(Path(directory).rglob("*.parquet")) for value in pq.read_table(path)["s"].to_pylist()
+    ]
+
+
+def test_keep_spares_the_last_generation_from_before_the_loss(server):
+    fill(server)
+    for _ in range(2):
+        server.run("backup", "nightly")
+    lose_newest_file(server.node)
+    for _ in range(2):
+        said = server.run("backup", "nightly", "--keep", 1)
+    assert [2, 4] == generations()
+
+    restore = words_of("restore", said)
+    assert restore == words_of("restore", command("restore", "nightly", "--merge", "--node", server.address).err)
+    server.run(*restore, "--overwrite")
+    assert POINTS == points_of(server)
+
+    (kept,) = re.findall(r"delete (\S+)", said)
+    Path(kept).unlink()
+    server.run("backup", "nightly", "--keep", 1)
+    assert [5] == generations()
+
+
+def test_each_loss_keeps_a_generation_that_has_its_rows(server):
+    fill(server)
+    server.run("backup", "nightly")
+    server.node.stop()
+    flip(data_files(server.node)[-1], 0.99)
+    assert "lost: 2 rows" in command("backup", "nightly", "--from-dir", server.node.directory).out
+    assert 0 == command("check", server.node.directory, "--set-aside").status
+    server.node.start()
+    write(server, "(7, 7.5)")
+    server.run("backup", "nightly", "--keep", 1)
+    lose_newest_file(server.node)
+    server.run("backup", "nightly", "--keep", 1)
+    assert [1, 3, 4] == generations()
+
+
+def test_publish_saves_the_days_of_the_loss_before_it_replaces_them(server):
+    write(server, f"({5 * DAY_MS}, 5.5)")
+    fill(server)
+    server.run("publish", "copy")
+    lose_newest_file(server.node)
+    for _ in range(2):
+        server.run("publish", "copy")
+        assert [1.5, 20.5, 3.5] == published_values("copy/_before_loss")
+    assert [1.5, 2.5, 5.5] == published_values(f"copy/{SOURCE}")
+    for path in Path("copy/_before_loss").rglob("*.parquet"):
+        server.run("import", path)
+    assert POINTS.items() <= points_of(server).items()
+
+
+@pytest.mark.process
+def test_a_pipe_neither_replaces_nor_removes_the_lost_points_at_its_centre(tmp_path):
+    """The sender calls a node that does not have the data."""
+    with running(new_nodes(tmp_path / "edge", 3, replica_num=1)) as nodes, site(tmp_path / "centre", TARGET) as centre:
+        fill(Server(nodes[0].client_address))
+        (owner,) = filter(data_files, nodes)
+        edge = Server(next(node for node in nodes if node is not owner).client_address)
+        line = pipe_line(edge.address, centre.nodes, "--once --deletes")
+        Command(tmp_path, line).ends_with(0)
+        before = centre.content()
+
+        lose_newest_file(owner)
+        write(edge, "(3, 4.5), (1, 10.5)")
+        edge.sql(f"DELETE FROM {SERIES} WHERE time > 10")
+        with Command(tmp_path, line) as sender:
+            sender.process.wait()
+        assert before | {("d.s", 1): 10.5, ("d.s", 3): 4.5} == centre.content(), sender.output
+        assert 2 == len(edge.sql("SHOW PIPE LOSSES"))
+
+        # Only the lost points stay protected, not their whole time range.
+        write(edge, "(3, 40.5)")
+        Command(tmp_path, line).ends_with(1)
+        assert before | {("d.s", 1): 10.5, ("d.s", 3): 40.5} == centre.content()
