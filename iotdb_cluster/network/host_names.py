@@ -16,7 +16,11 @@ FRESH_S = 1.0
 """A result is used for this long without a new look-up."""
 
 REFRESH_WAIT_S = 0.1
-"""A caller waits this long for a new result before it uses the old one. A healthy name server is faster."""
+"""A caller waits this long for a new result before it uses the old one. A nearby name server is faster."""
+
+OLD_S = 60.0
+OLD_WAIT_S = 1.0
+"""The wait if the last result is older than `OLD_S`. The name may well have moved, so a distant server gets time."""
 
 SLOW_S = 2.0
 """A look-up that takes this long is reported."""
@@ -55,8 +59,11 @@ class HostName:
             self._is_idle.wait()
         elif not self._ips:
             self._is_idle.wait(timeout_s)
-        elif self._took_s < REFRESH_WAIT_S:
-            self._is_idle.wait(max(0.0, self._begun_at_s + REFRESH_WAIT_S - time.monotonic()))
+        else:
+            is_old = self._begun_at_s - self._ended_at_s > OLD_S
+            wait_s = OLD_WAIT_S if is_old else REFRESH_WAIT_S
+            if self._took_s < wait_s:
+                self._is_idle.wait(max(0.0, self._begun_at_s + wait_s - time.monotonic()))
         with self._guard:
             if not self._ips:
                 raise LookUpFailed(f"{self.trouble}: check the name, and the name servers of this machine")

@@ -92,6 +92,18 @@ def test_a_name_is_followed_although_its_old_address_still_responds(resolver, po
         wait_for(lambda: reached_ip(port) == "127.0.0.2", "the new address is used")
 
 
+def test_after_a_long_pause_a_distant_name_server_is_awaited(resolver, port, monkeypatch):
+    """A program that connects once an hour must not write to the machine that had the name an hour ago."""
+    reached_ip(port)
+    monkeypatch.setattr(host_names, "OLD_S", 0.0)
+    monkeypatch.setattr(host_names, "OLD_WAIT_S", TIMEOUT_S)
+    resolver.ips = ["127.0.0.2"]
+    resolver.is_responding.clear()
+    with listen(("127.0.0.2", port), "test"):
+        threading.Timer(2 * host_names.REFRESH_WAIT_S, resolver.is_responding.set).start()
+        assert "127.0.0.2" == reached_ip(port)
+
+
 def test_an_address_that_drops_packets_is_overtaken_and_then_tried_last(resolver, port):
     resolver.ips = ["127.0.0.2", "127.0.0.1"]
     with ExitStack() as stack:
