@@ -91,22 +91,17 @@ class FormatChange:
         return cls(reader.i32(), reader.text(), read_nodes(reader))
 
 
+NodeChange = NodeStart | NodeAddition | NodeRemoval | NodeZone | ReplicaCount | GroupMembers
+SlotStep = PlacementStep | Intent | Progress
 MetaChange = (
     NewMembership
-    | NodeStart
-    | NodeAddition
-    | NodeRemoval
-    | NodeZone
-    | ReplicaCount
-    | GroupMembers
+    | NodeChange
     | NewTagKeys
     | FormatChange
     | BackupStep
     | ContinuousQueryStep
-    | PlacementStep
+    | SlotStep
     | AccountChange
-    | Intent
-    | Progress
     | Purged
     | UnknownFound
     | JobStep

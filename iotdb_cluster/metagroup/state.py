@@ -24,6 +24,7 @@ from iotdb_cluster.metagroup.backups import (
     AccountsRestored,
     BackupMade,
     Backups,
+    BackupStep,
     Restore,
     RestoreBegun,
     RestoreDone,
@@ -35,6 +36,7 @@ from iotdb_cluster.metagroup.continuous_query_steps import (
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
     ContinuousQueryDropped,
+    ContinuousQueryStep,
     ContinuousQueryTakenOver,
     ExpiryAllowed,
     LossesCleared,
@@ -48,25 +50,17 @@ from iotdb_cluster.metagroup.entries import (
     MetaChange,
     NewMembership,
     NewTagKeys,
+    NodeChange,
     NodeRemoval,
     NodeStart,
     ReplicaCount,
+    SlotStep,
     decode_change,
 )
 from iotdb_cluster.metagroup.generations import Dropped, Generations, Purged
-from iotdb_cluster.metagroup.jobs import JobDropped, JobReported, Jobs
+from iotdb_cluster.metagroup.jobs import JobDropped, JobReported, Jobs, JobStep
 from iotdb_cluster.metagroup.moves import after_intent, after_progress
-from iotdb_cluster.metagroup.pipe_steps import (
-    PipeAccepted,
-    PipeAdvanced,
-    PipeDropped,
-    PipeLinked,
-    PipeLossesCleared,
-    PipeOpened,
-    PipeStep,
-    SourceDamaged,
-    feature_of_step,
-)
+from iotdb_cluster.metagroup.pipe_steps import PipeAccepted, PipeOpened, PipeStep, feature_of_step
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
 from iotdb_cluster.metagroup.tag_keys import TagKeys
@@ -283,6 +277,39 @@ class MetaState:
         roster = self.roster
         if roster is None:
             raise MetadataRefused("this entry came before the bootstrap of the cluster")
+        if isinstance(change, NodeChange):
+            return self._after_node_change(change, roster, index)
+        if isinstance(change, SlotStep):
+            return self._after_slot_step(change, roster, index)
+        if isinstance(change, BackupStep):
+            return self._after_backup_step(change, index)
+        if isinstance(change, JobStep):
+            return self._after_job_step(change)
+        if isinstance(change, ContinuousQueryStep):
+            return self._after_query_step(change)
+        if isinstance(change, PipeStep):
+            return self._after_pipe_step(change)
+        match change:
+            case AccountChange():
+                return replace(self, accounts=self.accounts.after(change))
+            case NewTagKeys(keys):
+                return replace(self, tag_keys=self.tag_keys.after(keys))
+            case FormatChange():
+                return self._after_format(change)
+            case Purged():
+                return replace(self, generations=self.generations.after_report(change, roster.table))
+            case UnknownFound(number, databases):
+                self.require(Feature.UNKNOWN_DATABASES)
+                report = UnknownFound(number, tuple(filter(self.is_unknown, databases)))
+                return replace(self, unknown_databases=self.unknown_databases.after_report(report))
+            case TimeBase():
+                self.require(Feature.GUARDED_TIME)
+                change.check_follows(self.time_base)
+                return replace(self, time_base=change)
+            case DatabasePlan(plan, generations):
+                return self._after_plan(plan, generations, index)
+
+    def _after_node_change(self, change: NodeChange, roster: Roster, index: LogIndex) -> "MetaState":
         match change:
             case NodeStart():
                 return self._after_start(*change)
@@ -297,18 +324,27 @@ class MetaState:
                 may_relieve = supports(self.format, Feature.FEWER_REPLICAS_IN_REMOVALS)
                 roster = roster.after_replicas(count, index, moving=self._moving, may_relieve=may_relieve)
                 return replace(self, roster=roster)
-            case AccountChange():
-                return replace(self, accounts=self.accounts.after(change))
-            case NewTagKeys(keys):
-                return replace(self, tag_keys=self.tag_keys.after(keys))
             case GroupMembers():
                 return replace(self, roster=roster.after_report(*change))
+
+    def _after_slot_step(self, change: SlotStep, roster: Roster, index: LogIndex) -> "MetaState":
+        match change:
             case Intent():
                 return replace(self, moves=after_intent(change, roster, self.moves, self.placement))
             case Progress():
                 return self._after_progress(change, roster, index)
-            case FormatChange():
-                return self._after_format(change)
+            case Spread():
+                return self._after_spread(change, roster, index)
+            case SizeReport(sizes):
+                known = {path: each for path, each in sizes.items() if self.database_of(path) == path}
+                return replace(self, placement=self.placement.after_sizes(roster.table, known))
+            case PlacementPlan(number, wanted):
+                if not all(0 <= slot < len(roster.table.owners) and wanted[slot] in roster.staying for slot in wanted):
+                    raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
+                return replace(self, placement=self.placement.after_plan(number, wanted))
+
+    def _after_backup_step(self, change: BackupStep, index: LogIndex) -> "MetaState":
+        match change:
             case BackupMade(time_ms):
                 return replace(self, backups=replace(self.backups, last_made_ms=time_ms))
             case RestoreBegun():
@@ -317,6 +353,21 @@ class MetaState:
                 return self._after_restore_done(change)
             case AccountsRestored(accounts):
                 return replace(self, accounts=self.accounts.with_missing(accounts))
+
+    def _after_job_step(self, change: JobStep) -> "MetaState":
+        match change:
+            case JobReported(user, identity):
+                self.require(Feature.JOBS)
+                if identity and not self.accounts.has_user(user, identity):
+                    raise MetadataRefused(f"the user {user} was dropped")
+                if change.status.kind == PIPE_JOB and not self.pipes.has(change.status.name):
+                    raise MetadataRefused(f"there is no pipe {change.status.name}")
+                return replace(self, jobs=self.jobs.after_report(change))
+            case JobDropped(key):
+                return replace(self, jobs=self.jobs.without(key))
+
+    def _after_query_step(self, change: ContinuousQueryStep) -> "MetaState":
+        match change:
             case RulesAdded():
                 ttls = self.ttls.with_missing(change.ttls)
                 return replace(self, ttls=ttls, continuous_queries=self.continuous_queries.after(change))
@@ -335,46 +386,6 @@ class MetaState:
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ExpiryAllowed():
                 return self._after_expiry(change)
-            case Spread():
-                return self._after_spread(change, roster, index)
-            case SizeReport(sizes):
-                known = {path: each for path, each in sizes.items() if self.database_of(path) == path}
-                return replace(self, placement=self.placement.after_sizes(roster.table, known))
-            case PlacementPlan(number, wanted):
-                if not all(0 <= slot < len(roster.table.owners) and wanted[slot] in roster.staying for slot in wanted):
-                    raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
-                return replace(self, placement=self.placement.after_plan(number, wanted))
-            case Purged():
-                return replace(self, generations=self.generations.after_report(change, roster.table))
-            case JobReported(user, identity):
-                self.require(Feature.JOBS)
-                if identity and not self.accounts.has_user(user, identity):
-                    raise MetadataRefused(f"the user {user} was dropped")
-                if change.status.kind == PIPE_JOB and not self.pipes.has(change.status.name):
-                    raise MetadataRefused(f"there is no pipe {change.status.name}")
-                return replace(self, jobs=self.jobs.after_report(change))
-            case JobDropped(key):
-                return replace(self, jobs=self.jobs.without(key))
-            case (
-                PipeOpened()
-                | PipeAdvanced()
-                | PipeLinked()
-                | PipeAccepted()
-                | PipeDropped()
-                | PipeLossesCleared()
-                | SourceDamaged()
-            ):
-                return self._after_pipe_step(change)
-            case UnknownFound(number, databases):
-                self.require(Feature.UNKNOWN_DATABASES)
-                report = UnknownFound(number, tuple(filter(self.is_unknown, databases)))
-                return replace(self, unknown_databases=self.unknown_databases.after_report(report))
-            case TimeBase():
-                self.require(Feature.GUARDED_TIME)
-                change.check_follows(self.time_base)
-                return replace(self, time_base=change)
-            case DatabasePlan(plan, generations):
-                return self._after_plan(plan, generations, index)
 
     def _after_expiry(self, change: ExpiryAllowed) -> "MetaState":
         self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)

@@ -126,20 +126,35 @@ class ClusterNode:
             disk, clock, settings.snapshot_timeout_ms, self.groups.note_damage, self.groups.data_file_at
         )
         self.readers = Readers(clock, max_count=settings.read_open_max_count, idle_ms=lambda: settings.reader_idle_ms)
-        seeds = [(seed.ip, seed.meta_port, seed.data_port) for seed in settings.seeds]
-        self.introductions = Introductions(
-            lambda: self.context.me,
-            settings,
-            seeds,
-            lambda: self._identity.current,
-            lambda: self.cluster.state,
-            clock,
-            lambda: is_disk_low(self.context),
-        )
-        self._other_clusters = OtherClusters(self.context, self.cluster, self.introductions)
+        self.introductions = self._new_introductions()
         self._hints: dict[NodeId, Node] = {}
         """Addresses from seed nodes and from entries that may not be applied yet. The meta state overrides them."""
         self._recovered: dict[GroupId, RecoveredGroup] = {}
+        self.waits_for: dict[str, str] = {}
+        self.failing_processes: Callable[[], tuple[ProcessReport, ...]] = tuple
+        """Set by `NodeProcess`, which runs the processes beside the node."""
+        self.watch_name: Callable[[str], str | None] = lambda name: None
+        """Describes a slow or failed look-up. Set by `NodeProcess`, which has a real resolver."""
+        self._end: Pending[None] = Pending()
+        self._make_controllers(store_settings, moves, removed)
+
+    def _new_introductions(self) -> Introductions:
+        seeds = [(seed.ip, seed.meta_port, seed.data_port) for seed in self._settings.seeds]
+        return Introductions(
+            lambda: self.context.me,
+            self._settings,
+            seeds,
+            lambda: self._identity.current,
+            lambda: self.cluster.state,
+            self.context.clock,
+            lambda: is_disk_low(self.context),
+        )
+
+    def _make_controllers(
+        self, store_settings: StoreSettings, moves: MoveSettings | None, removed: Callable[[str], None]
+    ) -> None:
+        """Make the parts that act by themselves, and let the runtime call those that follow its turns."""
+        self._other_clusters = OtherClusters(self.context, self.cluster, self.introductions)
         shared = self.context, self.cluster, self.groups
         self.copies = CopyController(*shared, self.offered_files, moves or MoveSettings())
         self._maker = self._group_maker(store_settings)
@@ -162,18 +177,10 @@ class ClusterNode:
         self._control = ControlLoop(
             *shared, self._replicas, self.copies, moves, self.readers, self.offered_files, self.introductions
         )
-        self.waits_for: dict[str, str] = {}
-        self.failing_processes: Callable[[], tuple[ProcessReport, ...]] = tuple
-        """Set by `NodeProcess`, which runs the processes beside the node."""
-        self.watch_name: Callable[[str], str | None] = lambda name: None
-        """Describes a slow or failed look-up. Set by `NodeProcess`, which has a real resolver."""
-        self._end: Pending[None] = Pending()
-        runtime.after_turns(self._control.after_turn)
-        runtime.after_turns(OwnZone(self.context, self.cluster).after_turn)
         self._move_progress = MoveProgress(self.cluster, self.groups, self.copies)
         self._move_targets = MoveTargets(self.cluster, self.groups)
-        runtime.after_turns(self._move_progress.after_turn)
-        runtime.after_turns(self._move_targets.after_turn)
+        for part in (self._control, OwnZone(self.context, self.cluster), self._move_progress, self._move_targets):
+            self.context.runtime.after_turns(part.after_turn)
 
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
         hooks = NodeHooks(
@@ -226,7 +233,7 @@ class ClusterNode:
         self._identity.require_format(number)
 
     def report(self) -> Report:
-        return node_report(
+        report = node_report(
             self.context,
             self.cluster,
             self.groups,
@@ -236,13 +243,16 @@ class ClusterNode:
             self._move_progress,
             self._move_targets,
             agreed_time_ns=self._agreed_clock.estimate_ns(),
-            called_by=self._other_clusters.callers,
-            is_stopping=self.is_stopping,
             reachability=self._control.reachability,
             is_under_repair=self._repairs.is_damaged,
+        )
+        return replace(
+            report,
+            called_by=self._other_clusters.callers,
+            is_stopping=self.is_stopping,
             start_files=self._start_files.reports(),
             disputed_groups=self._replicas.disputed_groups,
-            purges=self._control.purges,
+            purge_waits_ms=self._control.purges.waits_ms(self.context.clock.now_ms()),
             name_troubles=self._name_troubles(),
             snapshots=self._maker.hooks.receiver.reports(),
             failing_processes=self.failing_processes(),

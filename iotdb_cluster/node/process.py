@@ -113,23 +113,45 @@ class NodeProcess:
         draw = random.Random().randint  # seeded by the system, so that nodes draw different numbers
         self._turns = Turns(lambda: self._node.turn(), lambda: self._node.context.runtime.backlog, self._end.fault)
         self._metrics = Metrics(expiry_meter(own, settings))
-        connector = Connector(
+        self._transport = PeerTransport(self._new_connector(codec, draw))
+        self._background = Background(self._end.fault, return_freed_memory)
+        self._node: ClusterNode = self._new_node(draw)
+        self._node.introductions.replaces = replaces
+        self._attach_machine()
+        self._sql_link = SqlProcessLink()
+        self._servers = self._bind(codec)
+        self._sql_port = SqlPortSupervisor.open(settings, self._sql_link) if gateway is not None else None
+        if self._sql_port is not None:
+            self._node.introductions.pg_port = settings.pg_port
+        self._life_threads = {
+            name: threading.Thread(target=self._drive, args=(life,), name=name, daemon=True)
+            for name, life in (
+                ("life", self._node.live),
+                ("moves", self._node.move_slots),
+                ("files", self._node.look_after_files),
+                ("continuous_queries", self._node.compute_windows),
+            )
+        }
+
+    def _new_connector(self, codec: Codec, draw: Callable[[int, int], int]) -> Connector:
+        return Connector(
             codec,
-            settings.secret,
+            self._settings.secret,
             lambda: self._node.introductions,
             self._clock.now_ms,
             draw,
             self._metrics.round_trips,
             self._peer_tls,
         )
-        self._transport = PeerTransport(connector)
-        self._background = Background(self._end.fault, return_freed_memory)
+
+    def _new_node(self, draw: Callable[[int, int], int]) -> ClusterNode:
+        settings = self._settings
         journal = Journal(
             self._disk,
             settings=JournalSettings(segment_max_bytes=settings.segment_max_mb * MIB),
             syncs=self._metrics.log_syncs,
         )
-        self._node = ClusterNode(
+        return ClusterNode(
             settings=settings,
             disk=self._disk,
             clock=self._clock,
@@ -145,32 +167,22 @@ class NodeProcess:
             ),
             metrics=self._metrics,
         )
-        self._node.context.large_queries = LargeQueries(read_memory)
-        self._node.context.admission = Admission(
+
+    def _attach_machine(self) -> None:
+        """Give the node what only a real machine has: limits of memory and CPU, a ballast, processes and a resolver."""
+        settings = self._settings
+        context = self._node.context
+        context.large_queries = LargeQueries(read_memory)
+        context.admission = Admission(
             budget_bytes=settings.request_memory_limit_mb * MIB,
             place_count=settings.query_running_max_count,
             timeout_ms=settings.query_timeout_ms,
         )
-        keeper = BallastKeeper(self._node.context, self._node.groups, self._disk.ballast)
-        self._node.context.runtime.after_turns(keeper.after_turn)
-        self._node.context.admission.is_flush_behind = self._is_flush_behind
-        self._node.introductions.replaces = replaces
+        context.admission.is_flush_behind = self._is_flush_behind
+        keeper = BallastKeeper(context, self._node.groups, self._disk.ballast)
+        context.runtime.after_turns(keeper.after_turn)
         self._node.failing_processes = self._failing_processes
         self._node.watch_name = lambda name: host_name(name).watch()
-        self._sql_link = SqlProcessLink()
-        self._servers = self._bind(codec)
-        self._sql_port = SqlPortSupervisor.open(settings, self._sql_link) if gateway is not None else None
-        if self._sql_port is not None:
-            self._node.introductions.pg_port = settings.pg_port
-        self._life_threads = {
-            name: threading.Thread(target=self._drive, args=(life,), name=name, daemon=True)
-            for name, life in (
-                ("life", self._node.live),
-                ("moves", self._node.move_slots),
-                ("files", self._node.look_after_files),
-                ("continuous_queries", self._node.compute_windows),
-            )
-        }
 
     def _bind(self, codec: Codec) -> list[ThriftServer]:
         """Bind the ports before anything is written, so that a start with a port in use changes no file."""

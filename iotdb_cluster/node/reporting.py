@@ -13,7 +13,6 @@ from pathlib import Path
 from iotdb_cluster.controllers.drop_leftovers import kept_leftovers_in
 from iotdb_cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.controllers.moves.move_files import CopyProgress
-from iotdb_cluster.controllers.purges import PurgeController
 from iotdb_cluster.controllers.reachability import Reachability
 from iotdb_cluster.controllers.retention.pipe_reports import pipe_reports
 from iotdb_cluster.controllers.retention.query_reports import query_reports
@@ -40,15 +39,11 @@ from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_te
 from iotdb_cluster.types.report import (
     ClockReport,
     DatabaseReport,
-    ForeignCaller,
     GroupReport,
     MoveReport,
-    ProcessReport,
     QueryReport,
     Report,
     Sample,
-    SnapshotReport,
-    StartFileReport,
 )
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.wording import counted
@@ -72,86 +67,101 @@ def node_report(
     move_targets: MoveTargets,
     *,
     agreed_time_ns: int,
-    called_by: tuple[ForeignCaller, ...],
-    is_stopping: bool,
     reachability: Reachability,
     is_under_repair: Callable[[GroupId], bool],
-    start_files: tuple[StartFileReport, ...],
-    disputed_groups: tuple[NodeId, ...],
-    purges: PurgeController,
-    name_troubles: tuple[str, ...],
-    snapshots: dict[NodeId, SnapshotReport],
-    failing_processes: tuple[ProcessReport, ...],
 ) -> Report:
-    state, journal = cluster.state, context.runtime.journal
+    """The fields that must be computed. `ClusterNode.report` adds those that its controllers have ready."""
+    state = cluster.state
     now_ms = context.clock.now_ms()
     members: list[RaftMember] = ([cluster.member] if cluster.member else []) + list(groups)
-    queries = query_reports(state, agreed_time_ns)
     awaited = sorted({node for member in members for node in member.raft.awaited_nodes})
-    unknown = dict(sorted(state.unknown_databases.found))
-    report = Report(
+    report = replace(
+        _process_report(context, introductions),
+        groups=tuple(_group_report(member, move_targets, reachability) for member in members),
+        waits_for=waits_for,
+        awaited_nodes=tuple(filter(None, map(context.address_book.find, awaited))),
+        silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
+        moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
+        cut_off_from=reachability.cut_off_from,
+        disk=reachability.disk.report(now_ms),
+    )
+    report = _with_peers(report, state, introductions)
+    report = _with_replicas(report, state, groups, is_under_repair)
+    report = _with_meta_log(report, state, agreed_time_ns)
+    report = replace(report, samples=(*report.samples, *_ages(context, state, report.continuous_queries)))
+    return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
+
+
+def _process_report(context: Context, introductions: Introductions) -> Report:
+    """What a node knows without a cluster: its settings, its disk and its load."""
+    settings = context.settings
+    disk = context.disk
+    return Report(
         node=context.me,
-        client_port=context.settings.local_client_port,
+        client_port=settings.local_client_port,
         rpc_port=introductions.rpc_port,
         pg_port=introductions.pg_port,
         pid=os.getpid(),
         blind=True,
         version=VERSION,
         newest_format=introductions.newest_format,
-        format_conflicts=_of_members(introductions.format_conflicts, state),
-        cluster_name=context.settings.cluster_name,
+        cluster_name=settings.cluster_name,
         cluster_id=None,
         table_version=None,
-        members=state.nodes,
-        groups=tuple(_group_report(member, move_targets, reachability) for member in members),
-        waits_for=waits_for,
-        silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
-        moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
-        is_stopping=is_stopping,
-        disk_free_bytes=context.disk.free_bytes(),
-        disk_reserve_bytes=context.settings.disk_reserve_mb * MIB,
-        ballast_bytes=context.disk.size(BALLAST_FILE) if context.disk.exists(BALLAST_FILE) else 0,
-        waiting_space=summed_by_wait(space for member in groups for space in member.flushing.waiting_space()),
-        client_ports={
-            node.identifier: port for node in state.nodes if (port := introductions.client_port_of(node.identifier))
-        },
-        election_timeout_ms=context.settings.election_timeout_max_ms,
-        cut_off_from=reachability.cut_off_from,
-        disk=reachability.disk.report(now_ms),
-        avoids_leading=context.settings.avoid_leading,
-        called_by=called_by,
-        refused_members=introductions.refusals.reasons,
-        clones=introductions.refusals.clones,
-        name_troubles=name_troubles,
-        snapshots=snapshots,
-        foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
-        damaged_groups=_damaged_groups(state, groups, is_under_repair),
-        start_files=start_files,
-        disputed_groups=disputed_groups,
-        leftover_groups=tuple(NodeId(member.group) for member in groups if kept_leftovers_in(member.store, state)),
-        disagreeing_groups=tuple(NodeId(member.group) for member in groups if member.slots.disagreement is not None),
-        unknown_databases=unknown,
-        unknown_database_count=len(unknown),
-        awaited_nodes=tuple(filter(None, map(context.address_book.find, awaited))),
-        purge_waits_ms=purges.waits_ms(now_ms),
+        zone=settings.zone,
+        election_timeout_ms=settings.election_timeout_max_ms,
+        avoids_leading=settings.avoid_leading,
+        disk_free_bytes=disk.free_bytes(),
+        disk_reserve_bytes=settings.disk_reserve_mb * MIB,
+        ballast_bytes=disk.size(BALLAST_FILE) if disk.exists(BALLAST_FILE) else 0,
+        overload_refusals=context.admission.recent_refusal_count,
         samples=(
             *context.metrics.samples(),
             *_resources(),
-            Sample("log_bytes", {}, journal.total_bytes),
+            Sample("log_bytes", {}, context.runtime.journal.total_bytes),
             Sample("requests_waiting", {}, context.admission.waiting_count),
-            *_ages(context, state, queries),
         ),
-        continuous_queries=queries,
-        zone=context.settings.zone,
+    )
+
+
+def _with_peers(report: Report, state: MetaState, introductions: Introductions) -> Report:
+    ports = {node.identifier: introductions.client_port_of(node.identifier) for node in state.nodes}
+    return replace(
+        report,
+        client_ports={node: port for node, port in ports.items() if port},
+        format_conflicts=_of_members(introductions.format_conflicts, state),
+        foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
+        refused_members=introductions.refusals.reasons,
+        clones=introductions.refusals.clones,
+    )
+
+
+def _with_replicas(
+    report: Report, state: MetaState, groups: DataGroups, is_under_repair: Callable[[GroupId], bool]
+) -> Report:
+    return replace(
+        report,
+        waiting_space=summed_by_wait(space for member in groups for space in member.flushing.waiting_space()),
+        damaged_groups=_damaged_groups(state, groups, is_under_repair),
+        leftover_groups=tuple(NodeId(member.group) for member in groups if kept_leftovers_in(member.store, state)),
+        disagreeing_groups=tuple(NodeId(member.group) for member in groups if member.slots.disagreement is not None),
+    )
+
+
+def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Report:
+    unknown = dict(sorted(state.unknown_databases.found))
+    return replace(
+        report,
+        members=state.nodes,
         zones=dict(state.zones.names),
         successors=dict(state.zones.successors),
-        failing_processes=failing_processes,
-        overload_refusals=context.admission.recent_refusal_count,
+        unknown_databases=unknown,
+        unknown_database_count=len(unknown),
+        continuous_queries=query_reports(state, agreed_time_ns),
         jobs=job_reports(state, agreed_time_ns),
-        clock=_clock_report(state),
         pipes=pipe_reports(state, agreed_time_ns),
+        clock=_clock_report(state),
     )
-    return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
 
 
 def _clock_report(state: MetaState) -> ClockReport:
