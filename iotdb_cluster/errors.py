@@ -245,6 +245,10 @@ class ReadOnly(NoLeader):
     code = StatusCode.NODE_READ_ONLY
 
 
+NO_EFFECT_CODES = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, StatusCode.NOT_LOGIN_ERROR})
+"""These codes promise that a request had no effect, so clients repeat it by themselves."""
+
+
 class SlotMoving(NoLeader):
     """The slot is not served where the request was sent: it moves, has moved, or its replicas are not made yet.
 
@@ -291,6 +295,11 @@ class Overloaded(Busy, NoLeader):
     @classmethod
     def because(cls, cause: str) -> "Overloaded":
         return cls(f"{OVERLOADED}{cause}. The request had no effect: try again, or send less at a time")
+
+    @classmethod
+    def matches(cls, code: int, message: str) -> bool:
+        """True if a node has sent this error."""
+        return code == cls.code and message.startswith(OVERLOADED)
 
 
 class FileDamaged(RequestError):

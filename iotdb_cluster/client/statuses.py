@@ -3,7 +3,7 @@
 from typing import Any
 
 from iotdb_cluster.errors import (
-    OVERLOADED,
+    NO_EFFECT_CODES,
     ChangeRunning,
     DiskNearlyFull,
     ErrorKind,
@@ -24,8 +24,6 @@ _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)
 }
 
-_NO_EFFECT = frozenset({NotReady.code, NoLeader.code, ReadOnly.code, StatusCode.NOT_LOGIN_ERROR})
-
 
 def is_over_time_limit(error: RequestError) -> bool:
     """True if a node has ended a query for its time limit. The code is that of any timeout.
@@ -35,7 +33,7 @@ def is_over_time_limit(error: RequestError) -> bool:
     return (error.kind or kind_by_wording(error.code, error.message)) is ErrorKind.QUERY_TIMED_OUT
 
 
-_TRANSIENT = _NO_EFFECT | {
+_TRANSIENT = NO_EFFECT_CODES | {
     OutcomeUnknown.code,
     DiskNearlyFull.code,
     ChangeRunning.code,
@@ -44,7 +42,7 @@ _TRANSIENT = _NO_EFFECT | {
 
 
 def _class_of(number: int, message: str) -> type[RequestError] | None:
-    if number == Overloaded.code and message.startswith(OVERLOADED):
+    if Overloaded.matches(number, message):
         return Overloaded
     return _KINDS.get(number)
 
@@ -98,7 +96,7 @@ def typed(error: RemoteError) -> RequestError:
 
 def had_no_effect(error: RequestError) -> bool:
     """True if the call certainly had no effect, so it may be repeated."""
-    return error.code in _NO_EFFECT
+    return error.code in NO_EFFECT_CODES
 
 
 def is_transient(error: RequestError) -> bool:

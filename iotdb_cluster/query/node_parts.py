@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from iotdb_cluster.datagroup.groups import DataGroups
 from iotdb_cluster.datagroup.readers import Readers
-from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.errors import Overloaded, SlotMoving
 from iotdb_cluster.metagroup.view import ClusterView
 from iotdb_cluster.query.caches import QueryCaches
 from iotdb_cluster.query.context import QueryContext
@@ -14,7 +14,7 @@ from iotdb_cluster.query.refusal_log import RefusalLog
 from iotdb_cluster.query.remote.calls import FragmentCalls, ReadRequest
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.replication.group_client import GroupClient
-from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.sizes import MIB
 
@@ -66,7 +66,7 @@ class NodeParts:
             return member, await call(member, replace(request, timeout_ms=timeout_ms))
 
         try:
-            found = await self.group_client.any_member(request.group, ask, context.deadline)
+            found = await self._ask_until_admitted(request.group, ask, context)
         except SlotMoving:
             # This node may be the last to learn of a move or of new members. The next attempt must know them, whatever
             # the consistency level of the query is.
@@ -74,3 +74,18 @@ class NodeParts:
             raise
         context.check()
         return found
+
+    async def _ask_until_admitted(
+        self, group: GroupId, ask: Callable[[Node, int], Awaitable[T]], context: QueryContext
+    ) -> T:
+        """A query that has sent or written rows cannot be repeated. So it asks overloaded members until its deadline.
+
+        This needs no pause, because a member lets each request wait before it refuses.
+        """
+        while True:
+            try:
+                return await self.group_client.any_member(group, ask, context.deadline)
+            except Overloaded:
+                if not context.has_begun:
+                    raise
+            context.check()

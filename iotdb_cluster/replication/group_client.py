@@ -17,6 +17,7 @@ from iotdb_cluster.errors import (
     NoLeader,
     NoReplica,
     OutcomeUnknown,
+    Overloaded,
     ReadOnly,
     RequestError,
     SlotMoving,
@@ -49,11 +50,12 @@ class _Weight(IntEnum):
     """How much the error of one member says about a request. Of the errors of all members, the heaviest is raised."""
 
     UNAVAILABLE = 0
-    NO_REPLICA_YET = 1
-    """Unlike a member that is down, this one is worth waiting for."""
-    REFUSED = 2
+    OVERLOADED = 1
+    """Unlike a member that is down, this one and the next are worth waiting for."""
+    NO_REPLICA_YET = 2
+    REFUSED = 3
     """The request itself is refused, and a retry would only delay this error."""
-    OTHER_GROUP = 3
+    OTHER_GROUP = 4
     """The request belongs to another group, so the other errors of this one mean nothing."""
 
 
@@ -62,6 +64,8 @@ def _weight(error: RequestError) -> _Weight:
         return _Weight.OTHER_GROUP
     if isinstance(error, NoReplica):
         return _Weight.NO_REPLICA_YET
+    if isinstance(error, Overloaded):
+        return _Weight.OVERLOADED
     if error.code in _UNAVAILABLE and error.kind is not ErrorKind.QUERY_TIMED_OUT:
         return _Weight.UNAVAILABLE
     return _Weight.REFUSED

@@ -8,7 +8,7 @@ import numpy as np
 from iotdb_cluster.columns.blocks import ENDS, DeviceRows, block_of
 from iotdb_cluster.columns.frames import Column
 from iotdb_cluster.columns.values import TIME, WIDER, Times
-from iotdb_cluster.errors import Busy, NoLeader, NotReady, OutcomeUnknown, RequestError
+from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError
 from iotdb_cluster.query.answer import Answer, Cell, table_answer
 from iotdb_cluster.query.context import QueryContext
 from iotdb_cluster.query.functions.options import ExpressionRefused
@@ -192,8 +192,8 @@ def _refused(pieces: Sequence[Piece], placed: PlacedBlock, errors: Mapping[int, 
 def _with_progress(error: RequestError, points: int) -> RequestError:
     """The error of a statement that has begun to write, with the number of points that it has certainly written."""
     written = f"{points:,} {plural(points, 'point')}"
-    # Clients repeat a request after the first three errors, because these mean that it had no effect.
-    if isinstance(error, NoLeader | NotReady | Busy | OutcomeUnknown):
+    # Clients repeat a request that had no effect. They judge by the code, which an error of another node has, too.
+    if error.code in NO_EFFECT_CODES or isinstance(error, OutcomeUnknown):
         return OutcomeUnknown(f"a part may have been written, at least {written}: {error.message}")
     outcome = f"SELECT INTO has stopped after it wrote {written}, which stay" if points else "Nothing was written"
     error.message = f"{error.message.rstrip('.')}. {outcome}"

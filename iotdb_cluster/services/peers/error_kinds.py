@@ -11,6 +11,7 @@ from iotdb_cluster.errors import (
     ErrorKind,
     NeedsQuotes,
     NoReplica,
+    Overloaded,
     RequestError,
     SlotMoving,
     TypeChanged,
@@ -38,6 +39,8 @@ def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind |
 
 
 def typed_error(code: int, message: str, kind: int | None) -> RequestError | None:
-    """The error of another node as an instance of its class. None if neither `kind` nor the old wording names one."""
+    """The error of another node as an instance of its class. None if neither `kind` nor the wording names one."""
+    if Overloaded.matches(code, message):
+        return Overloaded(message)
     error_class = _CLASSES.get(kind) or _CLASSES.get(kind_by_wording(code, message))
     return None if error_class is None else error_class(message)

@@ -2,13 +2,14 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from itertools import count
 from unittest.mock import patch
 
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import NoLeader, Overloaded, RequestError
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown, Overloaded, RemoteError, RequestError
 from iotdb_cluster.query import context
 from iotdb_cluster.requests.into import select_into
 from iotdb_cluster.requests.statements import heavy_statements
@@ -122,6 +123,105 @@ def test_a_read_that_one_member_refuses_goes_to_the_next(trio, all_heavy):
                     assert [[ROWS]] == client.rows("SELECT count(s) FROM root.busy.d")
             refusals += busy.admission.recent_refusal_count
     assert refusals
+
+
+@contextmanager
+def refusing_at(refused_number):
+    """Each check of a query asks for a place, on every node. The one with this number is refused, if it may be."""
+    numbers = count()
+    refusals = []
+
+    def take_place(ticket, user, *_, has_begun=False, **__):
+        if not has_begun and next(numbers) == refused_number:
+            refusals.append(user)
+            raise Overloaded.because("the test has taken all places")
+
+    with patch.multiple(admission.Ticket, needs_place=lambda ticket: True, take_place=take_place):
+        yield refusals
+
+
+@pytest.fixture(scope="module")
+def halls(trio):
+    """Sessions with all three nodes. One of these has no replica of `root.hall`."""
+    with ExitStack() as stack:
+        clients = [stack.enter_context(current_session(member)) for member in trio]
+        for device in range(8):
+            assert 200 == clients[0].run(f"INSERT INTO root.hall.d{device}(time, s) VALUES (1, 1), (2, 2)").status.code
+        yield clients
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT s FROM root.hall.d0, root.hall.d1 WHERE s > 1",
+        "SELECT s FROM root.hall.* ALIGN BY DEVICE",
+        "SELECT sum(s) FROM root.hall.* GROUP BY ([0, 4), 2ms)",
+        "SELECT LAST s FROM root.hall.*",
+        "SHOW TIMESERIES root.hall.**",
+    ],
+)
+def test_a_refusal_at_any_check_gives_no_partial_result_and_keeps_nothing_open(trio, halls, statement):
+    for client in halls:
+        whole = client.run(statement).queryResult
+        assert whole
+        for number in count():
+            with refusing_at(number) as refusals:
+                response = client.run(statement)
+            assert (response.status.code, response.queryResult) in [(200, whole), (TRY_AGAIN, None)]
+            if not refusals:
+                break
+        assert number
+    assert 1 == len(halls[0].rows("SHOW QUERIES"))
+    wait_for(lambda: not any(member.kept[0] for member in trio), "all readers are closed")
+
+
+@pytest.mark.slow
+def test_an_into_that_has_begun_asks_overloaded_members_again(trio, halls, all_heavy, monkeypatch):
+    write = select_into.SelectInto.write
+    take = Places.take
+    refusals = []
+    due_refusals = []
+
+    async def write_and_overload(*arguments):
+        due_refusals[:] = ["one member", "the other member"]
+        return await write(*arguments)
+
+    def take_unless_overloaded(places, user, gives_up):
+        if user or not due_refusals:
+            return take(places, user, gives_up)
+        refusals.append(due_refusals.pop())
+        return None
+
+    monkeypatch.setattr(select_into.SelectInto, "write", write_and_overload)
+    monkeypatch.setattr(select_into, "PAGE_ROWS", 1)
+    monkeypatch.setattr(Places, "take", take_unless_overloaded)
+    for number, client in enumerate(halls):
+        due_refusals.clear()
+        client.rows(f"SELECT s + 1 INTO root.copies.n{number}.${{2}}(s) FROM root.hall.* ALIGN BY DEVICE")
+    due_refusals.clear()
+    assert refusals
+    assert [[2] * 24] == halls[0].rows("SELECT count(s) FROM root.copies.**")
+
+
+@pytest.mark.parametrize("code", ["702 NO_LEADER", "700 PARTITION_NOT_READY", "704 NODE_READ_ONLY"])
+def test_an_into_that_has_written_is_not_repeated_after_a_refusal_of_another_node(root, code, monkeypatch):
+    """A repetition would apply this correction twice."""
+    device = f"corrected{code[:3]}"
+    root.execute(insert_of(device, 1))
+    write = select_into.SelectInto.write
+    refusals = [RemoteError(f"{code}: try again", type=6)]
+
+    async def write_and_fail_once(*arguments):
+        refused = await write(*arguments)
+        if refusals:
+            raise refusals.pop()
+        return refused
+
+    monkeypatch.setattr(select_into.SelectInto, "write", write_and_fail_once)
+    with pytest.raises(OutcomeUnknown, match="a part may have been written"):
+        root.query(f"SELECT s * 2 INTO root.busy.{device}(s) FROM root.busy.{device}")
+    assert [(0, 3.0)] == [tuple(row) for row in root.query(f"SELECT s FROM root.busy.{device}")]
 
 
 def test_our_client_learns_within_its_timeout_that_nothing_was_done(node, root):
