@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.backup.saved_rows import block_calls, series_calls
-from iotdb_cluster.backup.sources import ClusterCalls
+from iotdb_cluster.backup.sources import ClusterCalls, state_of
 from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
 from iotdb_cluster.client.row_calls import RowCalls
 from iotdb_cluster.client.statuses import check
@@ -55,7 +55,7 @@ class LiveDatabase:
     def create_series(self, series: Iterable[tuple[str, Measurement]]) -> list[str]:
         """Create those whose path is free. Returns the series that get no alias, because another one has it."""
         without_alias: list[str] = []
-        for plans in series_calls(self.path, series):
+        for plans in series_calls(self.path, series, state_of(self._calls).format):
             without_alias += self._calls.call("mergeSchema", self.path, plans, None, False)
         return without_alias
 

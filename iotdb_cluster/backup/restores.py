@@ -106,7 +106,7 @@ class Restorer:
         series = (
             (renamed(device), new) for run in runs_in(parts) for device in run.devices for new in run.measurements
         )
-        for plans in series_calls(target, series):
+        for plans in series_calls(target, series, state_of(self.calls).format):
             send(plans)
         self.progress.begin(target, sum(file.rows for part in parts for file in part.content.files))
         points = 0

@@ -17,9 +17,11 @@ from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.timeseries.memory.deletions import Span
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.timeseries.schema.tree import SeriesRun
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.sizes import CALL_BYTES, MIB
+from iotdb_cluster.types.widening import as_copy
 
 SERIES_PER_CALL = 1_000
 
@@ -86,9 +88,12 @@ def _decoding(archive: Archive, files: Sequence[DataFile]) -> Iterator[None]:
         raise Corruption(where, 0, f"it is not a valid data file ({what.partition(';')[0]})", way_out) from error
 
 
-def series_calls(database: str, series: Iterable[tuple[str, Measurement]]) -> Iterator[list[bytes]]:
+def series_calls(
+    database: str, series: Iterable[tuple[str, Measurement]], cluster_format: int
+) -> Iterator[list[bytes]]:
     """The plans that create the measurements of devices, a request's worth at a time."""
-    left = iter(series)
+    can_widen = supports(cluster_format, Feature.WIDENED_SERIES)
+    left = ((device, as_copy(measurement, target_can_widen=can_widen)) for device, measurement in series)
     while some := list(islice(left, SERIES_PER_CALL)):
         yield [
             encode_plan(CreateSeriesPlan(database, (device,), tuple(measurement for _, measurement in own)))

@@ -71,6 +71,8 @@ class PipeClient(InternalSession):
         self.label = label
         self.pace = pace
         self.database = Database(path, b"")
+        self.can_widen = False
+        """True if the last view had notes. They came with the same format as widened series."""
         self.deleted = ExpiredTimes()
         self.refused = ExpiredTimes()
         """Both are those of the last `DigestResponse`."""
@@ -186,6 +188,7 @@ class PipeClient(InternalSession):
         if response.notes:
             view = read_all(view.with_notes, "the notes of a pipe", response.notes)
         self.database = view.database
+        self.can_widen = view.stores_notes
         return view
 
     def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> _Response:

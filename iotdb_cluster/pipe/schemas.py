@@ -12,7 +12,7 @@ from iotdb_cluster.pipe.gaps import Gaps
 from iotdb_cluster.pipe.schema_differences import Measurements, device_differences, left_out_series
 from iotdb_cluster.types.pipes import PipeSchema
 from iotdb_cluster.types.schema import DataType, Measurement
-from iotdb_cluster.types.widening import former_types, widened_to
+from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 
 LOOK_S = 60.0
 """No version tells of changed tags, attributes and aliases. So the whole schema is compared this often."""
@@ -119,7 +119,7 @@ class SchemaCopy:
     def _wanted(self, centre: PipeSchema) -> PipeSchema:
         devices: dict[str, Measurements] = {}
         for device, difference in device_differences(self._at_edge, centre).items():
-            measurements = difference.missing
+            measurements = self._as_copies(difference.missing)
             for mine, theirs in difference.unfit:
                 if theirs.sql_type in former_types(mine.data_type, mine.props):
                     measurements += (widened_to(theirs, mine.data_type),)
@@ -133,6 +133,11 @@ class SchemaCopy:
         taken = {(path, len(keys)) for path, keys in centre.tag_keys}
         tag_keys = tuple((path, keys) for path, keys in self._at_edge.tag_keys if (path, len(keys)) not in taken)
         return PipeSchema(devices, tag_keys)
+
+    def _as_copies(self, measurements: Measurements) -> Measurements:
+        copies = tuple([as_copy(series, target_can_widen=self._centre.can_widen) for series in measurements])
+        # Similar devices share one tuple, which a request then holds only once.
+        return measurements if copies == measurements else copies
 
 
 def _calls_of(wanted: PipeSchema) -> Iterator[PipeSchema]:

@@ -71,6 +71,16 @@ def widened_to(series: Measurement, data_type: DataType) -> Measurement:
     return replace(series, data_type=data_type, encoding=encoding, props=tuple(sorted(props.items())))
 
 
+def as_copy(series: Measurement, *, target_can_widen: bool) -> Measurement:
+    """A series as a restore or a pipe creates it. The target cluster may still lack `Feature.WIDENED_SERIES`.
+
+    All copied points have the present type, so `WIDENED_FROM` only lets writers keep the old one.
+    """
+    left_out = (ROUNDING_WATCH,) if target_can_widen else (ROUNDING_WATCH, WIDENED_FROM)
+    props = tuple([pair for pair in series.props if pair[0] not in left_out])
+    return series if props == series.props else replace(series, props=props)
+
+
 def keeping_widening(props: Properties, present: Properties) -> Properties:
     """New properties of a series, with those of its widening as they are. Without them, points would be lost."""
     own = (WIDENED_FROM, ROUNDING_WATCH)

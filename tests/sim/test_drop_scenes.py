@@ -27,6 +27,7 @@ from iotdb_cluster.requests.databases import Databases
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.bugs.fit import FitCheck
+from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.drop_scene import DEVICES, DURING, NEW, DropScene
 from tests.sim.cluster.world import Violated
 from tests.sim.drop_steps import begin, delete, finish
@@ -294,12 +295,12 @@ def test_a_backup_has_no_half_of_a_database_whose_drop_was_cut_short(tmp_path):
     scene.crash(scene.dropping)
     scene.dropping.start()
     scene.settle()
-    assert rows_in(scene.back_up(tmp_path), scene.database) in (0, DEVICES)
+    assert rows_in(BackupCalls(scene).back_up(tmp_path), scene.database) in (0, DEVICES)
 
 
 def test_a_backup_leaves_out_a_database_that_was_dropped_and_created_between_its_parts(tmp_path):
     scene = DropScene().begin(3)
-    source, offers = RunningCluster(scene, {}), []
+    source, offers = RunningCluster(BackupCalls(scene), {}), []
     new_offer = source._new_offer
 
     def after_a_drop(*arguments):
@@ -310,7 +311,7 @@ def test_a_backup_leaves_out_a_database_that_was_dropped_and_created_between_its
         return offers[-1]
 
     with patch.object(source, "_new_offer", after_a_drop):
-        backup = scene.back_up(tmp_path, source)
+        backup = BackupCalls(scene).back_up(tmp_path, source)
     assert scene.database not in {*backup.databases, *backup.state.databases}
 
 

@@ -1,8 +1,15 @@
 """Pipes, continuous queries, moves and older releases meet a widened series."""
 
+from unittest.mock import patch
+
 import pytest
 
+from iotdb_cluster.backup.saved_rows import runs_in
+from iotdb_cluster.errors import Unsupported
+from iotdb_cluster.requests.widening import Widening
 from iotdb_cluster.types.formats import FORMAT_6
+from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM
+from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.query_scene import FINE_MS, QueryScene
 from tests.sim.cluster.two_sites import SOURCE, TARGET, Site, TwoSites
 
@@ -86,6 +93,32 @@ def test_an_upgrade_must_be_finished_first():
     scene.sql("CREATE TIMESERIES root.raw.a.s INT32")
     refusal = scene.attempt("ALTER TIMESERIES root.raw.a.s SET DATA TYPE INT64", scene.nodes[0])
     assert "finish the upgrade" in refusal.message
+
+
+def property_keys(site, directory):
+    parts = BackupCalls(site).back_up(directory).databases[site.database]
+    return {key for run in runs_in(parts) for series in run.measurements for key, _ in series.props}
+
+
+@pytest.mark.parametrize("way", ["restore", "pipe"])
+@pytest.mark.parametrize("old_format, kept", [(None, {WIDENED_FROM}), (FORMAT_6, set())])
+def test_a_copy_has_no_watch_and_no_property_that_its_cluster_does_not_know(tmp_path, way, old_format, kept):
+    sites = TwoSites(centre=Site(TARGET, seed="centre", old_format=old_format))
+    for series in (LEVEL, "tank.watched"):
+        sites.edge.sql(f"CREATE TIMESERIES {SOURCE}.{series} INT64")
+        sites.edge.put(series, [10], 7)
+    sites.edge.sql("FLUSH")
+    widen(sites.edge, f"{SOURCE}.{LEVEL}")
+    sites.edge.put(LEVEL, [20], 7.5)
+    with patch.object(Widening, "_rounded_points", side_effect=Unsupported("died")), patch.object(Widening, "_cancel"):
+        sites.edge.attempt(f"ALTER TIMESERIES {SOURCE}.tank.watched SET DATA TYPE DOUBLE", sites.edge.nodes[0])
+    assert {WIDENED_FROM, ROUNDING_WATCH} == property_keys(sites.edge, tmp_path / "edge")
+    if way == "restore":
+        BackupCalls(sites.centre).restore(tmp_path / "edge", SOURCE, TARGET)
+    else:
+        sites.once()
+    assert sites.edge.content() == sites.centre.content()
+    assert kept == property_keys(sites.centre, tmp_path / "centre")
 
 
 def with_peaks():

@@ -2,17 +2,10 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
 from itertools import count
-from pathlib import Path
 from typing import Any
-from unittest.mock import Mock, patch
+from unittest.mock import patch
 
-from iotdb_cluster.backup.archive import BackupGeneration, open_archive
-from iotdb_cluster.backup.backups import back_up
-from iotdb_cluster.backup.sources import RunningCluster
-from iotdb_cluster.client.statuses import typed
-from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.types.formats import FORMAT_4
@@ -101,17 +94,3 @@ class DropScene(SpreadScene):
                 if member in held:
                     node.now(lambda: gate.resolve(None))
             self.run_ms(self.short_ms)
-
-    def call(self, method: str, *arguments: Any, timeout_ms: int = 0) -> Any:
-        """With `pause`, it implements the `Calls` of a backup."""
-        answer = self.do(lambda client: client.call_in_session(method, *arguments))
-        if isinstance(answer, Exception):
-            raise typed(answer) if isinstance(answer, RemoteError) else answer
-        return answer
-
-    def pause(self, seconds: float) -> None:
-        self.run_ms(int(seconds * 1_000))
-
-    def back_up(self, directory: Path, source: RunningCluster | None = None) -> BackupGeneration:
-        with open_archive(str(directory), to_write=True) as archive:
-            return back_up(source or RunningCluster(self, {}), archive, None, datetime.now(UTC), Mock())
