@@ -288,6 +288,42 @@ def test_from_format_1_a_mixed_cluster_says_so_and_then_opens_whole(tmp_path):
         wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)
 
 
+def test_the_advice_for_two_names_of_format_1_keeps_both_series(machines, tmp_path):
+    old = Release.unpacked(1, tmp_path)
+    machine = machines[0]
+    quoted = "root.plant.tank.'cm'"
+    file = tmp_path / "quoted.parquet"
+
+    def start(release):
+        machine.start(release, [machine], enable_auto_create_schema=True)
+        wait_until_settled([machine])
+
+    def old_command(*words):
+        assert 0 == old.python("-m", "iotdb_cluster.cli.main", *words, "--node", machine.address).wait(120)
+
+    def collect(time):
+        old_command("sql", "-e", f"INSERT INTO root.plant.tank(timestamp, cm, 'cm') VALUES ({time}, 1.5, 2.5)")
+
+    times = [1_750_000_000_000, 1_750_000_001_000]
+    start(old)
+    old_command("sql", "-e", "SET STORAGE GROUP TO root.plant")
+    collect(times[0])
+    machine.stop()
+    advice = command("check", machine.data).stdout
+    assert "with all writers stopped, export these points" in advice
+    assert "--names" in advice
+    start(old)
+    collect(times[1])
+    old_command("export", quoted, file)
+    old_command("sql", "-e", f"DELETE TIMESERIES {quoted}; FLUSH")
+    machine.stop()
+    start(THIS)
+    imported = command("import", file, "--names", "Time,root.plant.tank.cm_2", "--node", machine.address)
+    assert 0 == imported.returncode, imported.stderr
+    with Session(machine.address) as session:
+        assert [(time, 1.5, 2.5) for time in times] == list(session.query("SELECT cm, cm_2 FROM root.plant.tank"))
+
+
 def test_a_machine_that_lost_its_disk_hears_members_of_the_release_before(machines, tmp_path):
     old = Release.unpacked(4, tmp_path)
     first, *others = machines

@@ -50,8 +50,9 @@ def has_format_1(manifests: Mapping[str, Manifest], logs: Mapping[GroupId, Recov
         if conflict is not None:
             raise StartRefused(
                 f"this directory has format 1, and {conflict}. Nothing was changed. With the release that wrote it, "
-                "and with all writers stopped, "
-                "export these points, delete the series or its database, and run FLUSH. Then upgrade and import them"
+                "and with all writers stopped, export these points to a new file, delete the series or its database, "
+                "and run FLUSH. Then upgrade, and import them. If two series would share a path, give one another "
+                "path with --names, because its points would overwrite those of the other"
             )
         found = found or has_old_names or manifest.version != MANIFEST_VERSION
     return found
