@@ -18,7 +18,7 @@ from iotdb_cluster.backup.last_copies import last_copies
 from iotdb_cluster.backup.merges import MergeOptions
 from iotdb_cluster.backup.parts import losses_in
 from iotdb_cluster.backup.places import open_place, scratch_disk
-from iotdb_cluster.backup.pruning import held, prune
+from iotdb_cluster.backup.pruning import Hold, held, prune
 from iotdb_cluster.backup.published_copy import RECORDS, PublishedCopy
 from iotdb_cluster.backup.publishing import Publisher
 from iotdb_cluster.backup.restores import Restorer
@@ -73,11 +73,7 @@ def backup(
     if (list_ or verify) and (keep or from_dir):
         raise CommandRefused("--list and --verify change nothing, so they go without --keep and --from-dir")
     if list_ or verify:
-        with open_archive(dest, to_write=False) as archive:
-            archive.chosen(None)
-            is_whole = _list(archive) if list_ else True
-            if not (is_whole & (_verify(archive) if verify else True)):
-                raise typer.Exit(1)
+        _inspect(dest, lists=list_, verifies=verify)
         return
     began = datetime.now(UTC)
     with ExitStack() as stack:
@@ -95,16 +91,20 @@ def backup(
         say(f"generation {described(made)}; {decimal(archive.copied_bytes)} copied")
         if stopped is not None:
             report_rescue(stopped.findings, made, from_dir or (), dest)
-        try:
-            if calls is not None:
-                calls.call("backupStep", encode_step(BackupMade(0)), None)
-            if keep is not None:
-                state = made.state if calls is None else state_of(calls)
-                for line in prune(archive, keep, state, lambda damage: complain(str(damage))):
-                    say(line)
-        except (ClusterError, OSError) as error:
-            complain(f"the backup is complete, but it was not recorded in the cluster, or older ones are left: {error}")
-            raise typer.Exit(FAILED_AFTER_BACKUP) from error
+        _record_and_prune(calls, archive, made, keep)
+
+
+def _record_and_prune(calls: ClusterCalls | None, archive: Archive, made: BackupGeneration, keep: int | None) -> None:
+    try:
+        if calls is not None:
+            calls.call("backupStep", encode_step(BackupMade(0)), None)
+        if keep is not None:
+            state = made.state if calls is None else state_of(calls)
+            for line in prune(archive, keep, state, lambda damage: complain(str(damage))):
+                say(line)
+    except (ClusterError, OSError) as error:
+        complain(f"the backup is complete, but it was not recorded in the cluster, or older ones are left: {error}")
+        raise typer.Exit(FAILED_AFTER_BACKUP) from error
 
 
 def described(generation: BackupGeneration) -> str:
@@ -112,6 +112,15 @@ def described(generation: BackupGeneration) -> str:
     missing = f", without {', '.join(generation.missing)}" if generation.missing else ""
     began = f"{time_of(generation.name).astimezone():%Y-%m-%d %H:%M:%S %z}"
     return f"{number_of(generation.name)} of {began}: {counted(len(generation.databases), 'database')}, {size}{missing}"
+
+
+def _inspect(dest: str, *, lists: bool, verifies: bool) -> None:
+    with open_archive(dest, to_write=False) as archive:
+        archive.chosen(None)
+        is_readable = _list(archive) if lists else True
+        is_whole = _verify(archive) if verifies else True
+    if not (is_readable and is_whole):
+        raise typer.Exit(1)
 
 
 def _list(archive: Archive) -> bool:
@@ -186,24 +195,15 @@ def restore(
             task += [start, end, *(patterns or ())]
         hold = stack.enter_context(held(archive, name, task, bar.say))
         generation = archive.load(name)
-        paths = _chosen(databases, list(generation.databases), f"generation {number_of(name)}")
-        if as_ is not None and len(paths) != 1:
-            raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
-        targets = {path: stored_path(as_ or path) for path in paths}
-        _mention_last_copies(archive, generation, paths, bar)
+        targets = _targets(generation, databases, as_)
+        _mention_last_copies(archive, generation, list(targets), bar)
         if merge:
             chosen = [Pattern.of_statement(stored_path(pattern)) for pattern in patterns or ()]
             span = _span_of(start, end, time_zone, generation.state.precision)
             options = MergeOptions(chosen, span, overwrites=overwrite, is_dry_run=dry_run)
             command = MergeCommand(calls, archive, generation, targets, options)
             bar.say(f"merging generation {described(generation)}")
-            with nullcontext() if dry_run else hold.until_finished():
-                is_complete = command.run(bar)
-            if not is_complete:
-                raise CommandRefused(
-                    "some points do not fit their series. To get them, "
-                    "restore beside the database with --as and without --merge"
-                )
+            _merge(command, hold, bar, is_dry_run=dry_run)
             return
         restorer = Restorer(calls, archive, generation, targets, bar, uuid4().hex)
         to_do = restorer.check()
@@ -211,13 +211,37 @@ def restore(
             _check_expiry(restorer, to_do)
         bar.say(f"restoring generation {described(generation)}")
         with hold.until_finished():
-            for path in to_do:
-                points = restorer.restore(path, with_ttl=not without_ttl)
-                bar.stop()
-                say(f"{restorer.targets[path]}: {counted(points, 'point')} restored")
-            if not (databases or as_):
-                restorer.restore_accounts()
-                restorer.restore_rules(with_ttl=not without_ttl)
+            _restore(restorer, to_do, bar, with_ttl=not without_ttl, is_whole_backup=not (databases or as_))
+
+
+def _targets(generation: BackupGeneration, databases: Sequence[str] | None, new_name: str | None) -> dict[str, str]:
+    """The path in the cluster for each chosen database of the backup."""
+    paths = _chosen(databases, list(generation.databases), f"generation {number_of(generation.name)}")
+    if new_name is not None and len(paths) != 1:
+        raise CommandRefused(f"--as renames one database, but there are {len(paths)}: choose it with --database")
+    return {path: stored_path(new_name or path) for path in paths}
+
+
+def _merge(command: MergeCommand, hold: Hold, bar: ProgressBar, *, is_dry_run: bool) -> None:
+    with nullcontext() if is_dry_run else hold.until_finished():
+        is_complete = command.run(bar)
+    if not is_complete:
+        raise CommandRefused(
+            "some points do not fit their series. To get them, "
+            "restore beside the database with --as and without --merge"
+        )
+
+
+def _restore(
+    restorer: Restorer, paths: Sequence[str], bar: ProgressBar, *, with_ttl: bool, is_whole_backup: bool
+) -> None:
+    for path in paths:
+        points = restorer.restore(path, with_ttl=with_ttl)
+        bar.stop()
+        say(f"{restorer.targets[path]}: {counted(points, 'point')} restored")
+    if is_whole_backup:
+        restorer.restore_accounts()
+        restorer.restore_rules(with_ttl=with_ttl)
 
 
 def _mention_last_copies(archive: Archive, chosen: BackupGeneration, paths: Sequence[str], bar: ProgressBar) -> None:
