@@ -28,6 +28,7 @@ from iotdb_cluster.import_export.importer.cells.times import (
     is_pattern,
     unit_of,
 )
+from iotdb_cluster.import_export.importer.cells.times_of_day import likely_steps
 from iotdb_cluster.import_export.importer.layout import Layout, printable, shown
 from iotdb_cluster.import_export.importer.sources.table import Table, ignore_row
 from iotdb_cluster.import_export.importer.time_columns import (
@@ -134,6 +135,8 @@ def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
         return False
     times, bad = time_reader(layout, UTC, Precision.MS).read_columns(time_cells(layout, sample))
     steps = np.diff(times[~bad])
+    if layout.has_only_clock and len(steps) > 1:
+        steps = likely_steps(steps)
     return (int(np.sign(steps).sum()), int(steps.sum())) < (0, 0)
 
 

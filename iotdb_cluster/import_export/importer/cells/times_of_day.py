@@ -7,13 +7,20 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.columns.values import Times
 from iotdb_cluster.import_export.importer.cells.dates import local_times, moments_of
 from iotdb_cluster.types.precision import Precision
 
 _DAY_MS = Precision.MS.per_day
 _STEP_BACK_MAX_MS = 3_600_000
 """A clock may go back this far without a new day: at the end of summer time, or for a late row."""
+_LIKELY_BACK_MAX_MS = 6 * 3_600_000
 _ANY_DAY = "2000-01-01"
+
+
+def likely_steps(steps_ms: Times) -> Times:
+    """The steps that tell the order of a file. From 14:00 to 12:00 is rather 2 hours back than 22 hours ahead."""
+    return (steps_ms + _LIKELY_BACK_MAX_MS) % _DAY_MS - _LIKELY_BACK_MAX_MS
 
 
 class DayCounter:
