@@ -46,11 +46,14 @@ def export(
     time_zone: ZoneOption = None,
     dialect: DialectOption = None,
     todays_sql: Annotated[bool, typer.Option("--todays-sql", help="The same as --dialect current.")] = False,
+    no_replace: Annotated[bool, typer.Option("--no-replace", help="Fail if the file exists.")] = False,
 ) -> None:
     """Write series into a CSV, JSON or Parquet file.
 
     The file appears when it is complete. If a large export ends early, its rows so far stay beside the file, and
     --resume continues from there.
+
+    An existing file is replaced. Pass --no-replace if you delete the points afterwards, or let them expire.
     """
     if form not in (PLAIN, TOOL):
         raise CommandRefused(f"--form {form}: one of {PLAIN}, {TOOL} is needed")
@@ -73,6 +76,7 @@ def export(
             tool=form == TOOL,
             typed_header=typed_header,
             guard=guard,
+            may_replace=not no_replace,
         )
     if session.warning:
         print(session.warning, file=sys.stderr)

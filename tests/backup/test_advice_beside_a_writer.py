@@ -1,10 +1,13 @@
-"""Advice about a series or database that is in the way costs no point of a collector that keeps writing."""
+"""Advice to move, replace or delete something costs no point of a collector that keeps writing."""
 
 import re
+import time
 
 import pytest
 
-from tests.project.collector import Collector
+from iotdb_cluster.errors import RequestError
+from tests.backup.published import in_duckdb
+from tests.project.collector import FIRST_TIME, Collector
 from tests.project.pages import PROJECT
 from tests.project.tagged_examples import tagged_examples
 
@@ -64,3 +67,62 @@ def test_creating_a_database_again_keeps_its_points_and_labels(server):
         assert {(0, 0)} == {row[2:] for row in server.sql(*restore.code.splitlines())}
     assert {1: 7} | dict.fromkeys(collector.times["level"], 9) == levels(server)
     assert series == sorted(server.sql("SHOW TIMESERIES root.plant.**"))
+
+
+@pytest.mark.parametrize("is_only_copy", [False, True])
+def test_a_damaged_file_of_a_backup(server, tmp_path, is_only_copy):
+    dest = tmp_path / "backup"
+    server.sql("INSERT INTO root.old.tank(time, level) VALUES (1, 7)")
+    collector = Collector(TANK, {"level": "9"})
+    with collector.running(server.node):
+        server.run("backup", dest)
+        (file,) = dest.rglob("root.old/*.parquet")
+        file.write_bytes(b"?" + file.read_bytes()[1:])
+        if is_only_copy:
+            server.sql("DROP DATABASE root.old")
+        advice = server.refusal("backup", dest, "--verify").replace(str(dest), "")
+        assert "move it out of the backup, and keep it" in " ".join(advice.split())
+        assert not DESTRUCTIVE.search(advice)
+        kept = file.rename(tmp_path / file.name)
+        collector.wait_for_a_row()
+        acknowledged = set(collector.times["level"])
+        server.run("backup", dest)
+    if is_only_copy:
+        # Somebody mends the file, and puts it back.
+        file.write_bytes(b"P" + kept.read_bytes()[1:])
+    server.run("backup", dest, "--verify")
+    server.run("restore", dest, "--at", 1, "--database", "root.old", "--as", "root.first")
+    server.run("restore", dest, "--database", "root.plant", "--as", "root.second")
+    assert {1: 7} == levels(server, "root.first.tank")
+    assert acknowledged <= levels(server, "root.second.tank").keys()
+
+
+def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
+    with pytest.raises(RequestError) as refusal:
+        server.sql("SHOW ALL ARCHIVING")
+    advised = re.search("`iotdb-cluster (.*?)`", refusal.value.message)[1]
+    words = [tmp_path / "archive" if word == "DIRECTORY" else word for word in advised.split()]
+    server.sql(f"INSERT INTO {TANK}(time, level) VALUES (1, 7)")
+    collector = Collector(TANK, {"level": "9"})
+    with collector.running(server.node):
+        server.run(*words)
+        server.sql(f"SET TTL TO root.plant {time.time_ns() // 10**6 - FIRST_TIME // 2}")
+        server.run(*words)
+        collector.wait_for_a_row()
+    server.run(*words)
+    collected = dict.fromkeys(collector.times["level"], 9)
+    assert collected == levels(server)
+    assert {1: 7} | collected == dict(in_duckdb(tmp_path / "archive" / "root.plant", "epoch_ms(time), level"))
+
+
+def test_an_export_that_is_repeated_after_the_delete_keeps_the_only_copy(server, tmp_path):
+    export = ("export", f"SELECT level FROM {TANK} WHERE time < {FIRST_TIME}", tmp_path / "old.parquet")
+    server.sql(f"INSERT INTO {TANK}(time, level) VALUES ({FIRST_TIME - 1}, 7)")
+    collector = Collector(TANK, {"level": "9"})
+    with collector.running(server.node):
+        server.run(*export, "--no-replace")
+        server.sql(f"DELETE FROM {TANK}.level WHERE time < {FIRST_TIME}")
+        assert "old.parquet exists" in server.refusal(*export, "--no-replace")
+        server.run("import", export[-1])
+    assert {FIRST_TIME - 1: 7} | dict.fromkeys(collector.times["level"], 9) == levels(server)
+    assert "1 row" in server.run(*export), "a nightly script still replaces its file"

@@ -9,6 +9,8 @@ from typer.testing import CliRunner
 
 from iotdb_cluster.cli import main
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.import_export.exporter.exporter import export_query
 from tests.nodes.rig import one_node
 
 FORMULAS = ["=1+1", "+49 30", "-5", "@home", "'=1", "it's"]
@@ -104,3 +106,11 @@ def test_a_path_means_the_same_in_both_dialects(run, session):
     assert [[5], [6]] == [
         list(json.loads(Path(file).read_text())[0].values())[1:] for file in ("path.json", "query.json")
     ]
+
+
+def test_no_replace_keeps_a_file_that_appears_during_the_export(session, tmp_path):
+    session.execute("INSERT INTO root.race.d(time, v) VALUES (1, 1)")
+    file = tmp_path / "race.csv"
+    with pytest.raises(CommandRefused, match="exists"):
+        export_query(session, "SELECT v FROM root.race.d", file, None, lambda _: file.touch(), may_replace=False)
+    assert {file: b""} == {path: path.read_bytes() for path in tmp_path.iterdir()}

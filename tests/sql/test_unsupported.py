@@ -61,7 +61,7 @@ BY_REMEDY = {
     ],
     "SHOW FUNCTIONS": ["CREATE FUNCTION median AS 'Median'"],
     "iotdb-cluster pipe": ["CREATE PIPE p WITH SINK ('sink'='x')", "SHOW PIPE p", "ALTER PIPE p MODIFY SINK ('a'='b')"],
-    "iotdb-cluster export": ["SHOW ALL ARCHIVING"],
+    "iotdb-cluster publish": ["SHOW ALL ARCHIVING"],
     "poll with SELECT": ["CREATE TOPIC t", "SHOW SUBSCRIPTIONS"],
     "run the model there": ["CALL INFERENCE(m, 'select s from root.a.b')", "LOAD MODEL m TO DEVICES 'cpu'"],
     "SET TTL": ["SET SPACE QUOTA devices=5 ON root.a", "SHOW THROTTLE QUOTA"],

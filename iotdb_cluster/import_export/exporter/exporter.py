@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from itertools import chain
 from pathlib import Path
+from typing import BinaryIO
 
 import pyarrow as pa
 import pyarrow.parquet
@@ -98,6 +99,7 @@ def export_query(
     tool: bool = False,
     typed_header: bool = False,
     guard: bool = True,
+    may_replace: bool = True,
 ) -> int:
     """Write a query, or the series of a path or pattern, into a new file; returns the number of rows.
 
@@ -111,6 +113,8 @@ def export_query(
         raise CommandRefused(f"{target}: pass --format {allowed}, or end the name with it")
     if not target.parent.is_dir():
         raise CommandRefused(f"{target}: there is no directory {target.parent}; make it first")
+    if not may_replace:
+        _check_absent(target)
     write = write_tool_csv if tool else WRITERS[kind]
     parts = Parts(target)
     state = parts.begin(source, resume=resume)
@@ -138,19 +142,33 @@ def export_query(
     tables = (table.rename_columns(labelled.names) for table in tables)
     if guard and kind == CSV and not tool:
         labelled, tables = guarded_tables(labelled, tables)
+    with _complete_file(target, may_replace=may_replace) as out:
+        rows = write(labelled, tables, out)
+    parts.remove()
+    return rows
+
+
+def _check_absent(target: Path) -> None:
+    if target.exists():
+        raise CommandRefused(f"{target} exists, and may be the only copy of its points: choose another name")
+
+
+@contextmanager
+def _complete_file(target: Path, *, may_replace: bool) -> Iterator[BinaryIO]:
+    """A file that gets its name only if the block succeeds."""
     unfinished = target.with_name(target.name + ".part")
     try:
         with unfinished.open("wb") as out:
-            rows = write(labelled, tables, out)
+            yield out
             sync_file(out)
+        if not may_replace:
+            _check_absent(target)
     except BaseException:
         unfinished.unlink(missing_ok=True)
         raise
     os.replace(unfinished, target)
     # The user may drop the database next, which is durable at once.
     sync_directory(target.parent)
-    parts.remove()
-    return rows
 
 
 @contextmanager

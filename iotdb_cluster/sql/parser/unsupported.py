@@ -56,8 +56,8 @@ _STATEMENTS = {
     ),
     rf"{_VERB} (SPACE|THROTTLE) QUOTA": "quotas are not supported: SET TTL limits how long a database keeps its points",
     rf"({_VERB}|CANCEL|PAUSE|RESUME) (ALL )?ARCHIVING": (
-        "archiving is not supported: `iotdb-cluster export` saves old points. "
-        "A TTL also deletes points that were not saved, so export them before they reach its age"
+        "archiving is not supported: `iotdb-cluster publish DIRECTORY --keep-expired` keeps the points that a TTL "
+        'deletes. Run it before you set the TTL, and then regularly: see "Keep expired points" in docs/analyse.md'
     ),
     r"ALTER USER \S+ RENAME": "users cannot be renamed: create a new user with the same grants, and drop the old one",
     r"ALTER (TIMESERIES|DEVICE|DATABASE|STORAGE GROUP) .* RENAME TO|RENAME": (
