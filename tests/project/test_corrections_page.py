@@ -112,3 +112,10 @@ def test_an_error_names_its_recipe(node, dialect, statement, heading):
     with Session([node.client_address], dialect=dialect) as session, pytest.raises(RequestError, match=citation):
         session.execute(statement)
     assert f"\n## {heading}\n" in PAGE.read_text()
+
+
+def test_strings_become_numbers_without_their_marks(node):
+    (example,) = tagged_examples(PAGE, "strings")
+    with Session([node.client_address], dialect="current") as session:
+        session.insert_tablet("root.saved_type.pump", ["flow"], ["TEXT"], [1, 2, 3, 4], [["2", "n/a", "21.50", ""]])
+        assert [(1, "2", 2.0), (3, "21.50", 21.5)] == list(session.query(example.code.strip()))
