@@ -17,6 +17,7 @@ from iotdb_cluster.node.config import load
 from iotdb_cluster.node.config_text import as_yaml, with_settings
 from iotdb_cluster.settings import Settings
 from tests.nodes.rig import ALONE, new_nodes, running
+from tests.project.collector import Collector
 
 SECRET = "known to all nodes"
 
@@ -158,6 +159,25 @@ def test_plain_init_says_that_it_does_not_continue_the_single_node(tmp_path):
     assert "--join" not in init("10.0.0.1", "--dir", "before")
     (conf.parent / "identity").touch()
     assert "pass --join" in init("10.0.0.1", "--dir", "after")
+
+
+@pytest.mark.parametrize("hosts", [["127.0.0.2"], ["127.0.0.2", "127.0.0.3"]])
+def test_the_note_of_plain_init_leads_to_the_cluster_of_the_single_node(tmp_path, hosts):
+    collector = Collector("root.plant.tank", {"level": "9"})
+    with cluster_here(tmp_path / ".iotdb-cluster", cluster_secret=SECRET) as (node,):
+        with Session([node.client_address]) as session, collector.running(node):
+            session.execute("ALTER USER root SET PASSWORD 'chosen'")
+            output = init(*hosts)
+            assert "delete only the files that this command has written, and pass --join" in output
+            for file in re.findall("^wrote (.*)", output, re.MULTILINE):
+                Path(file).unlink()
+            init(*hosts, "--join")
+            collector.wait_for_a_row()
+        with Session([node.client_address], password="chosen") as session:
+            assert collector.times["level"] == [time for time, _ in session.query("SELECT level FROM root.plant.tank")]
+    joining = load(tmp_path / hosts[0] / "conf").settings
+    assert SECRET == joining.cluster_secret
+    assert node.meta_address in [(seed.ip, seed.meta_port) for seed in joining.seeds]
 
 
 @pytest.mark.parametrize(

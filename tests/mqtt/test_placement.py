@@ -218,3 +218,13 @@ def test_no_order_of_messages_and_restarts_loses_a_reading(root, collector, scri
 @given(script=SCRIPTS, database=st.sampled_from(["root.p", "root.spread"]))
 def test_no_order_of_many_more_loses_a_reading(root, collector, script, database):
     check_nothing_is_lost(Plant(root, collector, database), script)
+
+
+def test_a_widened_series_takes_the_values_that_went_to_its_second_series(root, collector):
+    plant = Plant(root, collector)
+    root.execute(f"CREATE TIMESERIES {plant.prefix}.d.v INT32")
+    messages = plant.arrived(*[("d/v", text) for text in ("1", "1.5", "2", "2.5", "n/a", str(2**53 + 1))])
+    assert not plant.store(messages[:2]).refused
+    root.execute(f"ALTER TIMESERIES {plant.prefix}.d.v SET DATA TYPE DOUBLE")
+    assert not plant.store(messages[2:]).refused
+    assert {"d.v": {0: 1, 2: 2, 3: 2.5}, "d.v__number": {1: 1.5}, "d.v__integer": {5: 2**53 + 1}} == plant.points()

@@ -9,6 +9,7 @@ from iotdb_cluster.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.logstore.disk import RealDisk
 from iotdb_cluster.types.buckets import BUCKETS
+from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.rollback_scene import (
     DEVICES,
     PAUSE_MS,
@@ -210,6 +211,20 @@ def test_the_points_of_a_dropped_database_are_not_read_as_those_of_the_next_one(
     for node in scene.nodes:
         assert "does not know" in str(scene.times(database, 0, node))
     assert_that_a_drop_frees_the_name(scene, database)
+
+
+def test_the_advice_for_an_unknown_database_keeps_the_points_of_the_present_one(tmp_path):
+    scene, database = dropped_after_its_group_was_copied(is_created_again=True, new_groups=4)
+    inserts = [f"INSERT INTO {database}.d{device}(time, v) VALUES (1000, 1.5)" for device in range(DEVICES)]
+    outcomes = [scene.attempt(insert, scene.nodes[0]) for insert in inserts]
+    written = [device for device, outcome in enumerate(outcomes) if not isinstance(outcome, Exception)]
+    assert written, "the other groups take the points of a collector"
+    assert "first stop its writers, and back it up" in scene.problems()["database_unknown"]
+    BackupCalls(scene).back_up(tmp_path)
+    scene.sql(f"DROP DATABASE {database}")
+    BackupCalls(scene).restore(tmp_path, database, database)
+    assert written == [device for device in range(DEVICES) if 1000 in scene.times(database, device, scene.nodes[0])]
+    assert "database_unknown" not in scene.problems()
 
 
 @pytest.mark.long

@@ -339,3 +339,24 @@ def test_stalled_queries_and_rounds_delay_the_expiry_of_other_databases_by_one_s
         assert 1 == len(scene.points("root.other.d"))
         scene.run_ms(COARSE_MS + 20_000)
         assert {} == scene.points("root.other.d")
+
+
+def test_after_unset_ttl_a_query_can_be_created_again_at_leisure():
+    """It follows "Lost results" in docs/downsampling.md, and a collector writes after each step."""
+    scene = begun()
+
+    def step(statement):
+        scene.sql(statement)
+        scene.write("d", [scene.now])
+        scene.come_to_rest()
+
+    set_ttl = "SET TTL TO root.raw 15m"
+    with failing_runs():
+        scene.write("d", history(scene))
+        step(set_ttl)
+        step("UNSET TTL TO root.raw")
+        step("DROP CQ fine")
+    step(FINE)
+    step(set_ttl)
+    assert_complete(scene, "root.fine", FINE_MS)
+    assert scene.written["d"].keys() - history(scene) == scene.points("root.raw.d").keys()

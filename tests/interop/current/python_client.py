@@ -243,12 +243,30 @@ def moments(arguments):
     session.close()
 
 
+def widening(session, device):
+    """Each kind of write keeps its old types after the series are widened."""
+    names = ["i", "l", "f"]
+    types = [INT32, INT64, FLOAT]
+    values = [1, 1 << 40, 0.5]
+    session.insert_record(device, 0, names, types, values)
+    session.execute_non_query_statement(f"alter timeseries {device}.* set data type double")
+    session.insert_record(device, 1, names, types, values)
+    session.insert_records([device], [2], [names], [types], [values])
+    session.insert_str_record(device, 3, names, list(map(str, values)))
+    session.insert_tablet(Tablet(device, names, types, [values], [4]))
+    session.insert_tablets([Tablet(device, names, types, [values], [5])])
+    session.insert_record(device, 6, names, [DOUBLE] * 3, [0.1] * 3)
+    expected = [[time, *values] for time in range(6)] + [[6, 0.1, 0.1, 0.1]]
+    assert expected == read(session, f"select i, l, f from {device}")
+
+
 def tls(arguments):
     host, port, ca, cert, key = arguments
     session = Session(host, port, "root", "root", use_ssl=True, ca_certs=ca, client_cert=cert, client_key=key)
     session.open(False)
     session.insert_tablet(Tablet("root.tls.py", ["i"], [INT32], [[n] for n in range(9_000)], list(range(9_000))))
     assert [[n, n] for n in range(9_000)] == read(session, "select i from root.tls.py")
+    widening(session, "root.tls.widened")
     session.close()
 
 

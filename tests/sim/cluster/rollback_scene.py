@@ -174,7 +174,7 @@ def fault_of_lost_moves(seed):
     return spread_after_the_target_was_copied(seed).fault()
 
 
-def dropped_after_its_group_was_copied(*, is_created_again):
+def dropped_after_its_group_was_copied(*, is_created_again, new_groups=1):
     scene = RollbackScene(4).boot()
     early, group = scene.group_without(scene.nodes[3])
     database = scene.name_in(group)
@@ -183,7 +183,7 @@ def dropped_after_its_group_was_copied(*, is_created_again):
     scene.copy(*early)
     scene.drop(database)
     if is_created_again:
-        scene.create(database)
+        scene.create(database, new_groups)
     scene.run_ms(PAUSE_MS)
     scene.copy(scene.nodes[3])
     scene.go_back()
