@@ -57,7 +57,7 @@ CASES = [
             (samples.NOTED_VIEW, PipeView.encode_notes, samples.VIEW.with_notes),
         )
     ),
-    *((step.encode, _applied) for step in (*samples.STEPS, samples.NOTED_STEP)),
+    *((step.encode, _applied) for step in (*samples.STEPS, samples.NOTED_STEP, samples.DAMAGE_STEP)),
 ]
 
 

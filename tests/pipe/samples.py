@@ -12,6 +12,7 @@ from iotdb_cluster.metagroup.pipe_notes import CentreExpiry, LeftOutSeries, Pipe
 from iotdb_cluster.metagroup.pipes import Pipes
 from iotdb_cluster.payloads import pipes as codec
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.pipes import (
     Database,
     DigestRequest,
@@ -125,3 +126,4 @@ NOTED_PIPES = Pipes(
 )
 NOTED_VIEW = VIEW._replace(outgoing=_NOTED, stores_notes=True, is_former_target=True)
 NOTED_STEP = STEPS[1]._replace(losses=(_NEWER_LOSS,), notes=NOTES, withdrawn=(_LOSS,))
+DAMAGE_STEP = steps.SourceDamaged(OPTIONS.database, FileLoss(b"digest", (Span(49, 50),)))

@@ -132,6 +132,13 @@ def test_notes_are_read_as_they_were_written():
         assert pipes == decode_state(encode_state(replace(Story(1).state, pipes=pipes))).pipes
 
 
+def test_a_lost_file_takes_effect_once_even_across_a_snapshot():
+    step = read_all(read_pipe_step, "step", samples.DAMAGE_STEP.encode())
+    pipes = samples.NOTED_PIPES.after(step)
+    assert set(samples.DAMAGE_STEP.loss.spans) < set(pipes.named("ulm").protection.uncompared)
+    assert pipes == decode_state(encode_state(replace(Story(1).state, pipes=pipes))).pipes.after(step)
+
+
 def test_the_body_of_a_view_has_nothing_that_a_sender_of_format_6_cannot_read():
     view = read_all(PipeView.read, "view", samples.NOTED_VIEW.encode())
     assert [True, True] == [loss.cause.is_of_format_6 for loss in view.outgoing.losses]

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
 from iotdb_cluster.pending import drive
+from iotdb_cluster.timeseries.jobs.check import set_aside
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, narrowed
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store import GroupStore
@@ -514,3 +515,16 @@ def test_a_damaged_file_that_came_by_a_move_is_not_compacted_again_and_again() -
     (path,) = target.named()
     target.store.note_damage(path, "a bad sector")
     assert not target.compact()
+
+
+def test_the_record_of_a_lost_file_moves_with_its_database(source: Side) -> None:
+    source.disk.remove(f"{source.directory}/{min(source.files())}")
+    (lost,) = set_aside(source.disk, source.directory)
+    source.restart()
+    target = Side("data/2")
+    content = offered(source, "root.a")
+    pull(source, target, content)
+    target.store.install_move(target.last, MOVE, content)
+    target.flush()
+    target.restart()
+    assert [lost.digest] == [loss.id for loss in target.store.losses_of("root.a")]
