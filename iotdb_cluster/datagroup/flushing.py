@@ -8,13 +8,14 @@ from iotdb_cluster.datagroup import snapshots
 from iotdb_cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.datagroup.moves import GroupMoveState
-from iotdb_cluster.errors import DiskNearlyFull, Fault, OutcomeUnknown, RequestError
+from iotdb_cluster.datagroup.space_policy import SpacePolicy
+from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.raft.events import Compact, Event
 from iotdb_cluster.replication.context import Context
 from iotdb_cluster.timeseries.jobs.flush import FlushJob, Job
 from iotdb_cluster.types.buckets import BucketSplit
-from iotdb_cluster.types.disk import Wait, WaitingSpace
+from iotdb_cluster.types.disk import WaitingSpace
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
 from iotdb_cluster.types.sizes import MIB
 
@@ -26,15 +27,6 @@ AWAITED_MS = 4 * 3_600_000
 
 QUICK_FLUSH_BYTES = 4 * MIB
 """A stopping node flushes a group only if it has at most this much in memory."""
-
-WORTH_FLUSH_BYTES = MIB
-"""A flush is worth it if it removes so many bytes of files, such as those of an expired partition."""
-
-LOW_DISK_FLUSH_MS = 600_000
-"""While a disk is low but not full, deletions cause a flush at most so often. A TTL makes one each minute."""
-
-RECLAIM_CHECK_MS = 2_000
-"""While a disk is low, the flusher looks so often for a file that now fits. Other programs may have made room."""
 
 FOLD_DELAY_MS = 2_000
 """Folds begin this long after a flush. So they do not slow down an import, and take a burst of late points at once."""
@@ -99,7 +91,7 @@ class Flusher:
         self._flushed_at_ms = self._folds_paid_at_ms = member.context.clock.now_ms()
         """When the last flush ended, and when all folds so far will be within their share of the time."""
         self._sweep_at_ms = self._flushed_at_ms + SWEEP_INTERVAL_MS
-        self._reclaim_at_ms = 0
+        self._space = SpacePolicy(member, member.context.clock)
         self._last_turn = (0, 0)
         """The last entry and the number of all points that were applied at the end of the last turn."""
         self._check_at_index = self._check_at_bytes = 0
@@ -130,7 +122,7 @@ class Flusher:
         self._may_compact |= store.use_splits(self._splits(member.group))
         # A file that was too large to be split may fit now.
         self._may_compact |= store.needs_split and member.room.spare_bytes() > self._checked_room
-        worth_bytes = self._worthwhile_bytes()
+        worth_bytes = self._space.worthwhile_bytes(self._flushed_at_ms)
         is_early = self._is_in_step and worth_bytes is not None and self._has_filled_own_share()
         is_due = (
             self._is_requested
@@ -158,44 +150,25 @@ class Flusher:
                 self.run(split, lambda: self._finish(split))
 
     def _refuses_flush(self) -> bool:
-        """True if a flush is likely to fill the disk. That would stop the node, and again after each start."""
-        room, store = self._member.room, self._member.store
-        needed_bytes = store.memory_bytes + store.catalog_repair_bytes
-        if not room.is_short or room.measure() >= needed_bytes:
+        """True if a flush does not fit on the disk. Those who wait for it get the error."""
+        refusal = self._space.flush_refusal()
+        if refusal is None:
             return False
         waiters, self._waiters = self._waiters, []
         for _, flushed in waiters:
-            needed = f"a flush needs {needed_bytes // MIB + 1} MB"
-            flushed.fail(DiskNearlyFull(f"{needed}, but {room.free_bytes() // MIB} MB are free: make room"))
+            flushed.fail(refusal)
         return True
 
     def _reclaim(self) -> bool:
-        """If the disk is low, begin to write a file again without its deleted points. True if that has begun."""
-        member = self._member
-        now_ms = member.context.clock.now_ms()
-        if now_ms < self._reclaim_at_ms or (reclaim := member.room.reclaim()) is None:
-            return False
-        # The size of the new file is only an estimate, and other groups and programs use the disk, too.
-        least_free_bytes = member.room.free_bytes() // 8
-        job = member.store.begin_reclaim(reclaim, lambda: member.room.measure() < least_free_bytes)
-        if job is None:
-            self._reclaim_at_ms = now_ms + RECLAIM_CHECK_MS
-            return False
-        self.run(job, lambda: self._finish(job))
-        return True
+        """True if a job has begun that frees space on a low disk."""
+        job = self._space.begin_reclaim()
+        if job is not None:
+            self.run(job, lambda: self._finish(job))
+        return job is not None
 
     def waiting_space(self) -> Iterator[WaitingSpace]:
-        """If the disk is low, the space that deleted points still take. For any thread."""
-        room, store = self._member.room, self._member.store
-        reclaim = room.reclaim()
-        if reclaim is None:
-            return
-        if room.misses_entries(self._member.raft):
-            yield WaitingSpace(Wait.LOG)
-        if store.has_new_deletions:
-            missing_bytes = self._bytes_missing_for_flush()
-            yield WaitingSpace(Wait.ROOM if missing_bytes else Wait.TURN, store.removable_bytes, missing_bytes)
-        yield from store.waiting_space(reclaim)
+        """For any thread."""
+        return self._space.waiting()
 
     def _was_small_write(self) -> bool:
         """True if this turn has applied one write, and the group has hardly grown since the last check.
@@ -314,7 +287,7 @@ class Flusher:
         return (
             not self.is_busy
             and 0 < self._member.store.memory_bytes <= QUICK_FLUSH_BYTES
-            and self._worthwhile_bytes() is not None
+            and self._space.worthwhile_bytes(self._flushed_at_ms) is not None
         )
 
     def _has_filled_own_share(self) -> bool:
@@ -329,19 +302,6 @@ class Flusher:
             return False
         rank = sum([other < member.context.me.identifier for other in membership.members])
         return filled >= PHASES - rank % PHASES
-
-    def _worthwhile_bytes(self) -> int | None:
-        """How much disk a flush must free to be worth it. None if it might fill the disk, which would stop the node."""
-        room, store = self._member.room, self._member.store
-        if self._bytes_missing_for_flush():
-            return None
-        has_rested = self._member.context.clock.now_ms() - self._flushed_at_ms >= LOW_DISK_FLUSH_MS
-        if room.is_short or (has_rested and room.reclaim() is not None):
-            return 0
-        return min(WORTH_FLUSH_BYTES, store.memtable_limit_bytes)
-
-    def _bytes_missing_for_flush(self) -> int:
-        return max(0, self._member.store.flush_bytes + MIB - self._member.room.free_bytes())
 
     def _finish(self, job: Job) -> None:
         if isinstance(job, FlushJob):

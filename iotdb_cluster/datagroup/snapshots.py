@@ -305,7 +305,7 @@ class SnapshotReceiver:
         directory = member.store.stage_directory(STAGED_SNAPSHOT)
         total_bytes = sum(file.size for file in manifest.files)
         # After deletions, a snapshot is smaller than the files that it replaces. Then it is the way out of a full disk.
-        frees_space = total_bytes < member.store.file_bytes
+        frees_space = total_bytes < member.store.space.file_bytes
         granted_bytes = member.room.bytes_for_smaller_snapshot() if frees_space else 0
         on_progress = partial(self._note_progress, member.group, total_bytes)
         return await pull_snapshot(self._context, member.group, image, manifest, directory, granted_bytes, on_progress)

@@ -41,7 +41,7 @@ class BallastKeeper:
 
     def _wanted_bytes(self) -> int:
         """Enough to flush the memory, and to write all files again. So a node with little data has little ballast."""
-        needed = sum([member.store.flush_bytes + member.store.file_bytes for member in self._groups])
+        needed = sum([member.store.space.flush_bytes + member.store.space.file_bytes for member in self._groups])
         steps = 1 + round(needed / STEP_BYTES)
         return min(self._most_bytes, steps * STEP_BYTES)
 

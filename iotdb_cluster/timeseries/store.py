@@ -18,7 +18,7 @@ from iotdb_cluster.timeseries.jobs.format_1 import migrate
 from iotdb_cluster.timeseries.jobs.leftovers import STAGED_DIRECTORY, remove_leftovers
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.move_staging import MoveStaging
-from iotdb_cluster.timeseries.jobs.reclaim import Reclaim, Reclaimer, deleted_bytes
+from iotdb_cluster.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.timeseries.jobs.snapshots import InstallJob, InstallTask, StoreSnapshot, restricted, snapshot_of
 from iotdb_cluster.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
@@ -45,8 +45,9 @@ from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.timeseries.settings import StoreSettings
 from iotdb_cluster.timeseries.store_moves import MoveOffer, StoreMoves, own_files
 from iotdb_cluster.timeseries.store_reads import StoreReads
+from iotdb_cluster.timeseries.store_space import StoreSpace
 from iotdb_cluster.types.buckets import Buckets, BucketSplit
-from iotdb_cluster.types.disk import Disk, Wait, WaitingSpace
+from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex
@@ -86,11 +87,9 @@ class GroupStore(StoreReads):
         self._job: Job | None = None
         self._is_flush_requested = False
         self._chooser = Chooser(settings)
-        self._reclaimer = Reclaimer()
         self._compaction_room = inf
         self._needs_split = False
-        self._unneeded: dict[str, int] = {}
-        """The files that only readers still need, with their sizes."""
+        self.space = StoreSpace(self._place, self._state, lambda: self._manifest)
         self._moves = StoreMoves(self._place)
 
     @classmethod
@@ -141,32 +140,6 @@ class GroupStore(StoreReads):
         return self._state.active_bytes + self._state.frozen_bytes
 
     @property
-    def flush_bytes(self) -> int:
-        """A flush writes no more than this. For the points in memory, it usually writes a tenth."""
-        return 2 * self.memory_bytes + self.catalog_repair_bytes
-
-    @property
-    def catalog_repair_bytes(self) -> int:
-        """While the catalog is damaged, a flush also writes the whole schema, which has about this size."""
-        schema = self._manifest.schema
-        return schema.size if schema is not None and self.catalog.damage else 0
-
-    @property
-    def file_bytes(self) -> int:
-        return sum([file.size for file, _ in self._indexed.values()])
-
-    @property
-    def has_new_deletions(self) -> bool:
-        """True if points were deleted or have expired, and no flush has counted them yet."""
-        state = self._state
-        return state.deletes > 0 or state.next_deletion > self._manifest.next_deletion
-
-    @property
-    def removable_bytes(self) -> int:
-        """The size of the files that the next flush drops whole."""
-        return min(self._state.removable_bytes, self.file_bytes)
-
-    @property
     def applied_points(self) -> int:
         """The points that came by the log since the start."""
         return self._state.applied_points
@@ -178,8 +151,7 @@ class GroupStore(StoreReads):
     def wants_flush(self, *, has_time: bool = True, worth_bytes: int | None = None) -> bool:
         """True if no job runs, and memory is full, a flush was requested, or it would free more than `worth_bytes`.
 
-        Requests and free disk space count only with `has_time`. With 0 for `worth_bytes`, any delete is worth a flush,
-        because the next compaction may free something. The files of a dropped database are always worth one.
+        Requests and free disk space count only with `has_time`. A damaged catalog is always worth a flush.
         """
         state = self._state
         # Each delete ends a block in memory, and is compared with all blocks before it.
@@ -188,9 +160,7 @@ class GroupStore(StoreReads):
             # Without sparse files, a flush pays for each empty cell.
             empty_cells = sum([database.active.empty_cells for database in state.databases.values()])
             full |= 8 * empty_cells > self.memtable_limit_bytes
-        is_worth = worth_bytes is not None and (state.removable_bytes > worth_bytes or state.has_dropped_files)
-        is_worth = is_worth or (worth_bytes == 0 and self.has_new_deletions)
-        is_worth = is_worth or (worth_bytes is not None and bool(self.catalog.damage))
+        is_worth = worth_bytes is not None and (self.space.is_worth_flush(worth_bytes) or bool(self.catalog.damage))
         return self._job is None and (full or (has_time and (is_worth or self._is_flush_requested)))
 
     def apply(
@@ -387,36 +357,16 @@ class GroupStore(StoreReads):
     def begin_reclaim(self, reclaim: Reclaim, is_out_of_room: Callable[[], bool]) -> CompactionJob | None:
         """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`."""
         self._check_idle()
-        files = chain.from_iterable(self._usable_files().values())
-        # A file that a reader holds would stay beside its new copy, and the last room would be gone.
-        choice = self._reclaimer.choose((source for source in files if not self._is_pinned(source)), reclaim)
+        choice = self.space.choose_reclaim(chain.from_iterable(self._usable_files().values()), reclaim)
         if choice is None:
             return None
 
         def should_stop() -> bool:
             if is_stopped := is_out_of_room():
-                self._reclaimer.note_stopped(choice)
+                self.space.reclaimer.note_stopped(choice)
             return is_stopped
 
         return self._begin_chosen(choice, should_stop)
-
-    def waiting_space(self, reclaim: Reclaim) -> Iterator[WaitingSpace]:
-        """The space of the deleted points that the last flush has counted. For any thread."""
-        with self._state.lock:
-            databases = [database.files for database in self._state.databases.values()]
-            pinned_bytes = sum(self._unneeded.values())
-        if pinned_bytes:
-            yield WaitingSpace(Wait.READERS, pinned_bytes)
-        for files in databases:
-            usable = undamaged(files, self._place.health.damaged)
-            yield from self._reclaimer.waiting((source for source in usable if not self._is_pinned(source)), reclaim)
-            if held_bytes := sum(map(deleted_bytes, filter(self._is_pinned, usable))):
-                yield WaitingSpace(Wait.READERS, held_bytes)
-            if blocked_bytes := sum(map(deleted_bytes, files[: len(files) - len(usable)])):
-                yield WaitingSpace(Wait.DAMAGE, blocked_bytes)
-
-    def _is_pinned(self, source: Indexed) -> bool:
-        return self._state.pins[source[0].directory_path] > 0
 
     def _usable_files(self) -> dict[str, Sequence[Indexed]]:
         """The files that may be compacted. While a move is new, the manifest does not name its files yet."""
@@ -466,12 +416,12 @@ class GroupStore(StoreReads):
         known = {**before, **added}
         unneeded = {*before, *self._manifest.paths} - {*manifest.paths}
         with self._state.lock:
-            self._unneeded |= {path: before[path][0].size if path in before else 0 for path in unneeded}
+            self.space.unneeded |= {path: before[path][0].size if path in before else 0 for path in unneeded}
             self._indexed = {file.directory_path: known[file.directory_path] for file in manifest.files}
             self._manifest = manifest
         self._look_for_mixed_files()
         self._remove_unneeded()
-        remove = self._moves.remover(manifest, frozenset(self._indexed.keys() | self._unneeded.keys()))
+        remove = self._moves.remover(manifest, frozenset(self._indexed.keys() | self.space.unneeded.keys()))
         if remove is not None:
             self._submit(remove)
 
@@ -479,9 +429,7 @@ class GroupStore(StoreReads):
         with self._state.lock:
             while self._forgotten:
                 self._state.unpin(self._forgotten.popleft())
-            free = sorted(path for path in self._unneeded if not self._state.pins[path])
-            for path in free:
-                del self._unneeded[path]
+            free = self.space.take_removable()
         if free:
             self._submit(lambda: self._remove_files(free))
 
@@ -501,7 +449,7 @@ class GroupStore(StoreReads):
         """Release the files of a view or snapshot, and remove those that are no longer needed."""
         with self._state.lock:
             self._state.unpin(paths)
-            is_due = not self._unneeded.keys().isdisjoint(paths)
+            is_due = not self.space.unneeded.keys().isdisjoint(paths)
         if is_due:
             self._remove_unneeded()
 

@@ -108,7 +108,7 @@ def test_a_file_that_the_manifest_does_not_name_is_refused() -> None:
 def staging_on(disk: SimDisk) -> Any:
     """The parts of a store that hold pulled files."""
     return SimpleNamespace(
-        file_bytes=0,
+        space=SimpleNamespace(file_bytes=0),
         staged=lambda: disk.list_directory("staged"),
         stage_directory=lambda name: f"staged/{name}",
         discard_staged=lambda name: disk.remove_directory(f"staged/{name}"),

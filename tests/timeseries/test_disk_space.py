@@ -202,7 +202,7 @@ def reclaims(bench, reclaim, *, is_out_of_room=False):
 
 
 def waits(bench, reclaim):
-    return [space.wait for space in bench.store.waiting_space(reclaim)]
+    return [space.wait for space in bench.store.space.waiting(reclaim)]
 
 
 @pytest.mark.parametrize(("plan", "left"), [(DeletePlan(9, "root.sg.e"), 290), (ExpirePlan("root.sg", 9), 270)])
@@ -228,28 +228,28 @@ def test_a_rewrite_that_runs_out_of_room_changes_nothing_and_waits_for_more(devi
     devices.write(DeleteTimeseriesPlan("root.sg.*.s"))
     devices.flush()
     before = devices.files
-    tight = ROOMY._replace(most_bytes=devices.store.file_bytes - 100)
+    tight = ROOMY._replace(most_bytes=devices.store.space.file_bytes - 100)
     assert reclaims(devices, tight, is_out_of_room=True)
     assert before == devices.files
     assert not reclaims(devices, tight)
-    assert [(Wait.ROOM, 100)] == [(space.wait, space.missing_bytes) for space in devices.store.waiting_space(tight)]
+    assert [(Wait.ROOM, 100)] == [(space.wait, space.missing_bytes) for space in devices.store.space.waiting(tight)]
     assert reclaims(devices, ROOMY)
 
 
 def test_files_that_a_reader_holds_are_reported(devices):
-    size = devices.store.file_bytes
+    size = devices.store.space.file_bytes
     with devices.store_snapshot():
         devices.write(DeletePlan(1000, "root.sg"))
         devices.flush()
         assert [(Wait.READERS, size)] == [
-            (space.wait, space.size_bytes) for space in devices.store.waiting_space(ROOMY)
+            (space.wait, space.size_bytes) for space in devices.store.space.waiting(ROOMY)
         ]
     assert [] == waits(devices, ROOMY)
 
 
 def test_the_points_of_a_dropped_database_need_no_room_for_their_flush(devices):
     devices.write(rows("d", *range(100, 200)), DeleteStorageGroupPlan("root.sg"))
-    assert 0 == devices.store.flush_bytes
+    assert 0 == devices.store.space.flush_bytes
 
 
 def test_a_file_that_a_backup_holds_is_not_written_again_on_a_full_disk(devices):
