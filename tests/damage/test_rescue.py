@@ -105,6 +105,19 @@ def test_the_data_files_alone_are_enough(server, fault):
     assert "root.a may be missing after the last flush" in said
 
 
+@pytest.mark.parametrize("is_directory_left", [True, False])
+def test_data_files_without_a_trace_of_log_and_identity_are_rescued(server, tmp_path, is_directory_left):
+    server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)", "FLUSH")
+    server.node.stop()
+    remove(only(server, "identity"))
+    shutil.rmtree(only(server, "raft"))
+    if is_directory_left:
+        (server.node.directory / "raft").mkdir()
+    done = command("backup", "rescued", "--from-dir", server.node.directory)
+    assert "root.a may be missing after the last flush" in done.out, done.err
+    assert {("root.a.d.s", 1): 1} == restored_points(tmp_path, "rescued")
+
+
 def test_a_log_that_ends_before_the_files_refuses_the_start(server):
     """The node would not know the database, and its status would advise to drop it."""
     server.sql("INSERT INTO root.later.d(time, s) VALUES (1, 1)", "FLUSH")

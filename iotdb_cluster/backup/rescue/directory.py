@@ -39,7 +39,7 @@ def read_directory(path: Path, findings: RescueFindings) -> NodeDirectory:
     disk = RealDisk(path, read_only=True)
     if is_in_use(path / LOCK_FILE):
         raise CommandRefused(f"{path}: the node runs. Stop it, or make the backup without --from-dir")
-    if not (disk.exists(IDENTITY_FILE) or disk.exists("raft")):
+    if not (disk.exists(IDENTITY_FILE) or disk.exists("raft") or _stored_groups(disk)):
         raise CommandRefused(f"{path} is not the data directory of a node: it has no file 'identity'")
     identity = None
     try:
@@ -50,16 +50,21 @@ def read_directory(path: Path, findings: RescueFindings) -> NodeDirectory:
         logs = _whole_logs(disk, identity)
     except Corruption as damage:
         findings.note_damage(path, damage)
-        stored = [GroupId(int(name)) for name in disk.list_directory("data") if name.removeprefix("-").isdecimal()]
-        without_entries = dict.fromkeys([META_GROUP, *stored], LogRemains())
+        without_entries = dict.fromkeys([META_GROUP, *_stored_groups(disk)], LogRemains())
         return NodeDirectory(disk, identity, {}, without_entries | read_remains(disk, "raft", damage))
     remains = {group: LogRemains(log.snapshot, log.entries, may_lack_end=False) for group, log in logs.items()}
     return NodeDirectory(disk, identity, logs, remains)
 
 
+def _stored_groups(disk: RealDisk) -> list[GroupId]:
+    return [GroupId(int(name)) for name in disk.list_directory("data") if name.removeprefix("-").isdecimal()]
+
+
 def _whole_logs(disk: RealDisk, identity: Identity | None) -> dict[GroupId, RecoveredGroup]:
     """Read the log with the checks of a start."""
     logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
+    if not logs and _stored_groups(disk):
+        raise Corruption("raft", 0, "there is data, but no log")
     if identity is not None:
         manifests = read_manifests(disk)
         check_log_end(disk, identity, manifests, logs)
