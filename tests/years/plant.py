@@ -7,6 +7,7 @@ from random import Random
 
 import psutil
 
+from iotdb_cluster.timeseries.parquet.manifest import Manifest
 from tests.pipe.rig import SOURCE, TARGET, Site
 from tests.process.conftest import wait_for
 
@@ -102,13 +103,23 @@ class Plant:
                 _wait_for_content(replica, self.unexpired())
 
     def resources(self):
-        """What the first node holds. No fault restarts it. A data file that is open counts only as a file."""
+        """What the first node holds. No fault restarts it. A file that is open counts only as a file.
+
+        The data files in the manifests are counted for each region. Other files include directories and leftovers.
+        """
         node = self.cluster.nodes[0]
         process = psutil.Process(node.pid)
         files = [path for name in ("data", "raft") for path in (node.directory / name).rglob("*")]
         open_files = {file.path for file in process.open_files()} & set(map(str, files))
         descriptors = process.num_fds() - len(open_files)
-        return {"files": len(files), "threads": process.num_threads(), "descriptors": descriptors}
+        manifests = {path.parent: Manifest.decode(path.read_bytes()) for path in node.directory.glob("data/*/manifest")}
+        named = {group / file.directory_path for group, manifest in manifests.items() for file in manifest.files}
+        return {
+            "data files": sorted(Counter(path.parent for path in named).values()),
+            "other files": len(set(files) - named),
+            "threads": process.num_threads(),
+            "descriptors": descriptors,
+        }
 
 
 def _wait_for_content(site, expected, before=float("inf")):

@@ -20,17 +20,18 @@ SETTINGS = {
     "segment_max_mb": 4,
     "log_keep_mb": 2,
     "memtable_limit_mb": 16,
+    # The source of a repair keeps the files that it has offered for so long. The default would outlast all years.
+    "snapshot_timeout_ms": 15_000,
     "ttl_check_interval_ms": faults.TTL_CHECK_MS,
 }
 FAULTS = {2: faults.too_much_work, 4: faults.flipped_bits, 6: faults.full_disks, 8: faults.wrong_clock}
 """By the month of the year."""
 
-GROWTH = {"files": 3, "threads": 1.25, "descriptors": 1.25}
-"""Whatever grew with each year would reach five times as much.
+GROWTH = {"other files": 1.5, "threads": 1.25, "descriptors": 1.25}
+"""These vary with the connections, and with the jobs that are running."""
 
-The plant keeps some points for ever, and only files of a similar size are merged. So their number follows the logarithm
-of the flushes. Threads and descriptors vary with the connections.
-"""
+DATA_FILES_MAX = 12
+"""In one region. Four similar files are merged, so 200 flushes leave at most three files in each of four sizes."""
 
 
 @pytest.fixture
@@ -68,4 +69,5 @@ def test_five_years(plant):
     assert [] == plant.edge.rows("SHOW PIPE LOSSES")
     assert [] == plant.edge.rows("SHOW CQ LOSSES")
     first, last = resources[0], resources[-1]
-    assert all(last[name] <= GROWTH[name] * first[name] for name in first), resources
+    assert all(last[name] <= GROWTH[name] * first[name] for name in GROWTH), resources
+    assert max(last["data files"]) <= DATA_FILES_MAX, resources
