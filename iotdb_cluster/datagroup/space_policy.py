@@ -55,7 +55,7 @@ class SpacePolicy:
             return None
         # The size of the new file is only an estimate, and other groups and programs use the disk, too.
         least_free_bytes = room.free_bytes() // 8
-        job = self._member.store.begin_reclaim(reclaim, lambda: room.measure() < least_free_bytes)
+        job = self._member.store.begin_reclaim(reclaim, lambda: room.measure() - least_free_bytes)
         if job is None:
             self._reclaim_at_ms = now_ms + RECLAIM_CHECK_MS
         return job

@@ -352,17 +352,20 @@ class GroupStore(StoreReads):
             choice = self._chooser.choose(
                 usable, settings, deletions, most_bytes, self._place.splits, may_fold=may_fold
             )
-        return None if choice is None else self._begin_chosen(choice, should_stop)
+        return None if choice is None else self._begin_chosen(choice, lambda next_bytes: should_stop())
 
-    def begin_reclaim(self, reclaim: Reclaim, is_out_of_room: Callable[[], bool]) -> CompactionJob | None:
-        """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`."""
+    def begin_reclaim(self, reclaim: Reclaim, room_bytes: Callable[[], float]) -> CompactionJob | None:
+        """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`.
+
+        The job stops without an effect before a write that is larger than `room_bytes`.
+        """
         self._check_idle()
         choice = self.space.choose_reclaim(chain.from_iterable(self._usable_files().values()), reclaim)
         if choice is None:
             return None
 
-        def should_stop() -> bool:
-            if is_stopped := is_out_of_room():
+        def should_stop(next_bytes: int) -> bool:
+            if is_stopped := next_bytes > room_bytes():
                 self.space.reclaimer.note_stopped(choice)
             return is_stopped
 
@@ -376,7 +379,7 @@ class GroupStore(StoreReads):
             if self._moves.are_named(database.files)
         }
 
-    def _begin_chosen(self, choice: Choice, should_stop: Callable[[], bool]) -> CompactionJob:
+    def _begin_chosen(self, choice: Choice, should_stop: Callable[[int], bool]) -> CompactionJob:
         state = self._state
         owner = state.databases[choice.database]
         task = CompactionTask(self._manifest, choice, self._widened)
@@ -387,7 +390,7 @@ class GroupStore(StoreReads):
             task,
             on_finish=lambda: self._finish_compaction(task, owner, before),
             on_end=self._end_job,
-            should_stop=lambda: state.active_bytes > stop_at_memory_bytes or should_stop(),
+            should_stop=lambda next_bytes: state.active_bytes > stop_at_memory_bytes or should_stop(next_bytes),
         )
         self._job = job
         return job
@@ -436,7 +439,7 @@ class GroupStore(StoreReads):
     def _remove_files(self, paths: list[str]) -> None:
         for path in paths:
             self._access.opened.forget(path)
-            self._place.disk.remove(f"{self._place.directory}/{path}")
+            self._place.empty_directories.remove_file(self._place.disk, self._place.directory, path)
 
     def _end_job(self) -> None:
         self._job = None

@@ -110,7 +110,7 @@ class StoreMoves:
         return tuple(sorted(self._ended))
 
     def staging(self, move: int) -> MoveStaging:
-        return MoveStaging(self._disk, self._directory, move)
+        return MoveStaging(self._disk, self._directory, move, self._place.empty_directories.lock)
 
     def staged(self) -> list[int]:
         """The moves with staged files here, including those from earlier starts."""

@@ -34,9 +34,9 @@ class StoreSpace:
 
     @property
     def schema_bytes(self) -> int:
-        """While the catalog is damaged, a flush also writes the whole schema, which has about this size."""
+        """A flush writes the changes of the schema. While the catalog is damaged, it writes the rest, too."""
         schema = self._manifest().schema if self._catalog.damage else None
-        return 0 if schema is None else schema.size
+        return self._state.journal.size_bytes + (0 if schema is None else schema.size)
 
     @property
     def has_new_deletions(self) -> bool:

@@ -38,6 +38,11 @@ class FullScene(SpreadScene):
         return [space.wait for space in self.member(node, self.group).flushing.waiting_space()]
 
 
+def create_large_series(scene, count):
+    for number in range(count):
+        scene.sql(f"CREATE TIMESERIES {scene.database}.noted.s{number} INT32 ATTRIBUTES(note='{'x' * 50_000}')")
+
+
 def has_data_files(node):
     return any(path.endswith(".parquet") for path in node.disk.files())
 
@@ -101,8 +106,7 @@ def test_a_damaged_schema_is_written_again_only_when_it_fits(is_requested):
     scene = FullScene(nodes=1).begin()
     (node,) = scene.nodes
     member = scene.member(node, scene.group)
-    for number in range(40):
-        scene.sql(f"CREATE TIMESERIES {scene.database}.noted.s{number} INT32 ATTRIBUTES(note='{'x' * 50_000}')")
+    create_large_series(scene, 40)
     scene.sql("FLUSH")
     scene.run_ms(5_000)
     (path,) = (path for path in node.start_files() if path.startswith(f"data/{scene.group}/schema-"))
@@ -130,3 +134,23 @@ def test_a_stopping_node_skips_its_last_flush_if_the_disk_has_just_filled(monkey
     scene.do(lambda client: node.node.flush_before_stop())
 
     assert member.store.covered.index < member.applied.index
+
+
+@pytest.mark.parametrize("free_share", [0.75, 1.5], ids=["they do not fit", "a new schema file does not fit"])
+def test_new_series_do_not_let_a_flush_fill_the_disk(monkeypatch, free_share):
+    monkeypatch.setattr("iotdb_cluster.timeseries.schema.file._REWRITE_BYTES", MIB)
+    scene = FullScene(nodes=1, log_keep_entries=1_000).begin()
+    (node,) = scene.nodes
+    member = scene.member(node, scene.group)
+    with monkeypatch.context() as paused:
+        paused.setattr(Flusher, "after_turn", lambda flusher: None)
+        create_large_series(scene, 40)
+        scene.run_ms(5_000)
+    created = member.applied.index
+    scene.leave_free(node, int(40 * 50_000 * free_share))
+    member.flushing.request()
+    scene.run_ms(5_000)
+    assert (free_share > 1) == (member.store.covered.index >= created)
+
+    scene.leave_free(node, 8 * MIB)
+    scene.until(lambda: member.store.covered.index >= created)

@@ -1,9 +1,13 @@
 """Deleted points free their disk soon, and files without deleted points are not written again."""
 
+from contextlib import closing
+from math import inf
 from typing import Any
 
 import pytest
 
+from iotdb_cluster.logstore.disk import RealDisk
+from iotdb_cluster.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.types.disk import Wait
 from iotdb_cluster.types.plans import (
@@ -193,12 +197,16 @@ def test_deletions_of_other_series_do_not_stay_for_ever(devices: Any) -> None:
 ROOMY = Reclaim(least_share=1 / 64, most_bytes=10**9)
 
 
-def reclaims(bench, reclaim, *, is_out_of_room=False):
-    job = bench.store.begin_reclaim(reclaim, lambda: is_out_of_room)
+def reclaims(bench, reclaim, *, room=lambda: inf):
+    job = bench.store.begin_reclaim(reclaim, room)
     if job is not None:
         job.run()
         job.finish()
     return job is not None
+
+
+def used_bytes(bench):
+    return sum(map(len, bench.disk.files.values()))
 
 
 def waits(bench, reclaim):
@@ -229,7 +237,13 @@ def test_a_rewrite_that_runs_out_of_room_changes_nothing_and_waits_for_more(devi
     devices.flush()
     before = devices.files
     tight = ROOMY._replace(most_bytes=devices.store.space.file_bytes - 100)
-    assert reclaims(devices, tight, is_out_of_room=True)
+    capacity = used_bytes(devices) + 1_000
+
+    def room():
+        assert used_bytes(devices) <= capacity
+        return capacity - used_bytes(devices)
+
+    assert reclaims(devices, tight, room=room)
     assert before == devices.files
     assert not reclaims(devices, tight)
     assert [(Wait.ROOM, 100)] == [(space.wait, space.missing_bytes) for space in devices.store.space.waiting(tight)]
@@ -249,7 +263,7 @@ def test_files_that_a_reader_holds_are_reported(devices):
 
 def test_the_points_of_a_dropped_database_need_no_room_for_their_flush(devices):
     devices.write(rows("d", *range(100, 200)), DeleteStorageGroupPlan("root.sg"))
-    assert 0 == devices.store.space.flush_bytes
+    assert len('["drop","root.sg"]\n') == devices.store.space.flush_bytes
 
 
 def test_a_file_that_a_backup_holds_is_not_written_again_on_a_full_disk(devices):
@@ -259,3 +273,33 @@ def test_a_file_that_a_backup_holds_is_not_written_again_on_a_full_disk(devices)
         assert not reclaims(devices, ROOMY)
         assert [Wait.READERS] == waits(devices, ROOMY)
     assert reclaims(devices, ROOMY)
+
+
+def test_the_estimate_of_a_flush_has_the_size_of_the_new_series(bench):
+    for number in range(50):
+        bench.device(f"root.sg.gerät{number}", s=I)
+    estimate = bench.store.space.flush_bytes
+    bench.flush()
+    assert [estimate] == [len(data) for name, data in bench.disk.files.items() if "/schema-" in name]
+    assert 0 == bench.store.space.flush_bytes
+
+
+def test_the_directory_of_a_dropped_database_goes_when_no_reader_or_move_may_need_it(bench_over, tmp_path):
+    with closing(RealDisk(tmp_path)) as disk:
+        bench = bench_over(disk)
+        bench.device("root.sg.d", s=I, t=I)
+        bench.write(rows("d", 1))
+        bench.flush()
+        (directory,) = tmp_path.glob("data/*/root.sg")
+        with bench.store_snapshot():
+            bench.write(DeleteStorageGroupPlan("root.sg"))
+            bench.flush()
+            bench.flush()
+            assert any(directory.iterdir())
+        move = bench.store.staging(1)
+        move.begin(MoveContent(bench.store.covered))
+        bench.flush()
+        assert directory.exists()
+        move.remove(frozenset())
+        bench.flush()
+        assert not directory.exists()

@@ -49,14 +49,15 @@ class CompactionTask:
 
 
 class _Stopped(Exception):
-    """The job stops early, because a flush is more urgent."""
+    """The job stops early, because a flush is more urgent, or the disk has no room."""
 
 
 class CompactionJob(Job):
     """Rewrites the chosen files, and makes a manifest durable that names the new files instead.
 
     It applies only the deletions of the manifest, so the files still hold the state at `covered`. It calls
-    `should_stop` between row groups. A job that stops early, or finds a damaged file, changes nothing.
+    `should_stop` before each write with its bytes, and after each read with 0. A job that stops early, or finds a
+    damaged file, changes nothing.
     """
 
     def __init__(
@@ -65,7 +66,7 @@ class CompactionJob(Job):
         task: CompactionTask,
         on_finish: Callable[[], None],
         on_end: Callable[[], None],
-        should_stop: Callable[[], bool],
+        should_stop: Callable[[int], bool],
     ) -> None:
         super().__init__(on_finish, on_end)
         self._place = place
@@ -152,8 +153,7 @@ class CompactionJob(Job):
         self._next_file += 1
 
         def select(rows: DeviceRows) -> DeviceRows:
-            if self._should_stop():
-                raise _Stopped
+            self._check_stop(0)
             return task.widened.convert(rows if devices is None else select_devices(rows, devices).with_values())
 
         def rows() -> Iterator[DeviceRows]:
@@ -162,7 +162,11 @@ class CompactionJob(Job):
             row_target = self._place.settings.rows_per_row_group_with(len(signature))
             return regrouped(merged(sources, row_target), row_target)
 
-        return write_data_file(self._place.disk, plan, rows)
+        return write_data_file(self._place.disk, replace(plan, before_write=self._check_stop), rows)
+
+    def _check_stop(self, next_bytes: int) -> None:
+        if self._should_stop(next_bytes):
+            raise _Stopped
 
     def _manifest(self) -> Manifest:
         task, base, path = self._task, self._task.base, self._task.choice.database

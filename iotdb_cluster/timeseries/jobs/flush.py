@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.errors import Corruption, RequestError
+from iotdb_cluster.timeseries.jobs.leftovers import EmptyDirectories
 from iotdb_cluster.timeseries.jobs.partitions import Partitions, load_of
 from iotdb_cluster.timeseries.memory.deletions import Deletion, concerns, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryTable
@@ -47,6 +48,7 @@ class StoreDirectory:
     splits: Mapping[str, BucketSplit] = field(default_factory=dict)
     """For the databases of which some buckets are about to move."""
     catalog: CatalogHealth = field(default_factory=CatalogHealth)
+    empty_directories: EmptyDirectories = field(default_factory=EmptyDirectories)
 
     def plan(self, path: str, number: int, version: int, base: Manifest, signature: Signature) -> FilePlan:
         """A new file of a database. It will be written without the points that `base` has deleted."""
@@ -169,6 +171,7 @@ class FlushJob(Job):
         )
         save_manifest(self._place.disk, self._place.directory, manifest)
         task.manifest = manifest
+        self._place.empty_directories.remove(self._place.disk, self._place.directory, manifest)
 
     def _write(self, database: DatabaseToFlush) -> Iterator[Indexed]:
         blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in database.memory.parts()]
@@ -223,7 +226,8 @@ def save_changes(
         return write_schema(place.disk, place.directory, next_file, changes), next_file + 1
     try:
         appended = append_changes(place.disk, place.directory, mark, changes)
-        if not appended.wants_rewrite:
+        # The estimate of a flush leaves this copy out, because it can wait for room.
+        if not appended.wants_rewrite or place.disk.free_bytes() < 2 * appended.size:
             return appended, next_file
         tree = load_schema(place.disk, place.directory, appended)
     except Corruption as damage:

@@ -1,4 +1,6 @@
-"""Removes files that a crash left in a group's directory."""
+"""Removes what a crash or a dropped database has left in a group's directory."""
+
+from threading import Lock
 
 from iotdb_cluster.timeseries.jobs.move_content import move_of
 from iotdb_cluster.timeseries.jobs.move_staging import MOVES_DIRECTORY, recorded_moves
@@ -32,3 +34,31 @@ def remove_leftovers(disk: Disk, directory: str, manifest: Manifest) -> None:
     for name in disk.list_directory(f"{directory}/{MOVES_DIRECTORY}"):
         if not name.isdigit() or int(name) not in moves:
             disk.remove(f"{directory}/{MOVES_DIRECTORY}/{name}")
+
+
+class EmptyDirectories:
+    """Removes the directories of dropped databases while the store is open.
+
+    Only jobs and moves put files there. So a flush does it, because no other job runs meanwhile.
+    """
+
+    def __init__(self) -> None:
+        self.lock = Lock()
+        """Other threads hold it while they remove a data file, or record a move."""
+        self._candidates: set[str] = set()
+
+    def remove_file(self, disk: Disk, directory: str, path: str) -> None:
+        with self.lock:
+            disk.remove(f"{directory}/{path}")
+            if database := path.rpartition("/")[0]:
+                self._candidates.add(database)
+
+    def remove(self, disk: Disk, directory: str, manifest: Manifest) -> None:
+        with self.lock:
+            dropped = self._candidates - {database.path for database in manifest.databases}
+            if not dropped or recorded_moves(disk, directory):
+                return
+            self._candidates -= dropped
+            for database in sorted(dropped):
+                if not disk.list_directory(f"{directory}/{database}"):
+                    disk.remove_directory(f"{directory}/{database}")

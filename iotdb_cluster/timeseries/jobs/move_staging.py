@@ -4,7 +4,8 @@ A file is stored in the directory of its database. Its name contains the number 
 removes the files unless the record of the move, `moves/{number}`, exists.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from threading import Lock
 
 from iotdb_cluster.timeseries.jobs.move_content import MoveContent, check_narrow, move_prefix, staged_name
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
@@ -20,6 +21,8 @@ class MoveStaging:
     disk: Disk
     directory: str
     move: int
+    directories_lock: Lock = field(default_factory=Lock)
+    """The lock of `EmptyDirectories`, which must not remove a directory that this move is about to fill."""
 
     @property
     def _record(self) -> str:
@@ -28,7 +31,9 @@ class MoveStaging:
     def begin(self, content: MoveContent) -> None:
         """Record durably which files the move needs. Call it again if the source offers newer files."""
         check_narrow(content)
-        self.disk.write_durably(self._record, content.encode())
+        record = content.encode()
+        with self.directories_lock:
+            self.disk.write_durably(self._record, record)
 
     def content(self) -> MoveContent | None:
         """The content recorded last by `begin`, also in an earlier start. None if there is none, or after `remove`."""

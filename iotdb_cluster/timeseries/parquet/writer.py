@@ -73,6 +73,8 @@ class FilePlan:
     """The format of the cluster. The file has nothing of a later one."""
     thresholds: StoreSettings = field(default_factory=StoreSettings)
     """They say from which size on the file has statistics and scaled decimals."""
+    before_write: Callable[[int], None] = lambda size: None
+    """Gets the size of each write to the disk. It may raise to give the file up."""
 
     @property
     def path(self) -> str:
@@ -346,6 +348,7 @@ class _Writer:
     def _drain(self) -> None:
         self._buffer.flush()
         data = self._sink.taken()
+        self._plan.before_write(len(data))
         self._checks.add(data)
         self._file.write(data)
 

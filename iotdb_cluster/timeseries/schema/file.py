@@ -33,6 +33,8 @@ SCHEMA_PREFIX = "schema-"
 _REWRITE_BYTES = 4 * 1024 * 1024
 """A file is rewritten when it exceeds twice its original size by more than this."""
 
+_ENCODER = json.JSONEncoder(separators=(",", ":"))
+
 _SERIES_OF = attrgetter("path", "created", "template")
 """The series of a device, as values that never change."""
 
@@ -68,6 +70,8 @@ class SchemaJournal:
         self._changes: list[Change] = []
         self._open: tuple[str, tuple[Measurement, ...], int, list[str]] | None = None
         """Database, measurements, next number and devices of the last change, if it may get more devices."""
+        self.size_bytes = 0
+        """What the changes will add to the file."""
 
     def database_created(self, path: str) -> None:
         self._add(("group", path))
@@ -90,6 +94,7 @@ class SchemaJournal:
             last_database, last_measurements, next_created, devices = self._open
             if (last_database, next_created) == (database, created) and last_measurements == measurements:
                 devices.append(device)
+                self.size_bytes += len(json.dumps(device)) + len(",")
                 self._open = database, last_measurements, created + len(measurements), devices
                 return
         devices = [device]
@@ -102,10 +107,12 @@ class SchemaJournal:
     def take(self) -> Sequence[Change]:
         """Return the changes since the last call."""
         changes, self._changes, self._open = self._changes, [], None
+        self.size_bytes = 0
         return changes
 
     def _add(self, change: Change) -> None:
         self._changes.append(change)
+        self.size_bytes += len(encode_changes([change]))
         self._open = None
 
 
@@ -250,7 +257,7 @@ def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
 
 
 def encode_changes(changes: Iterable[Change]) -> bytes:
-    return "".join([json.dumps(change, separators=(",", ":")) + "\n" for change in changes]).encode("ascii")
+    return "".join([_ENCODER.encode(change) + "\n" for change in changes]).encode("ascii")
 
 
 def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
