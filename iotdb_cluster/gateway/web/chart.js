@@ -8,23 +8,16 @@
 
 import { toMs, toNs } from "./api.js";
 import { AUTOMATIC, limitedExtent, scaleOf } from "./axis.js";
+import { Bands, LEAST_STATE_WIDTH } from "./bands.js";
 import { h, number, time } from "./dom.js";
-import { withoutOutages } from "./outages.js";
 
 export const COLORS = ["#0e9f8e", "#e26d5a", "#5b7be2", "#d9a01f", "#a163d1", "#2fa3cf", "#7d9c2c", "#d45a93"];
-// Common states get the colours that operators expect. The others get colours that mean nothing.
-const GREY = "#8d99a6";
-const KNOWN_STATES = [[/^(run|running|ok|on|good)$/i, "#2fa56f"], [/^(fault|error|alarm|failed|bad)$/i, "#e2513c"], [/^(idle|off|stop|stopped|false)$/i, GREY]];
-const STATE_COLORS = ["#5b7be2", "#d9a01f", "#a163d1", "#2fa3cf", "#d45a93", "#a9825a", "#4b5fa8", "#c9b458"];
 // A line needs this share of its panel's height. Series of one name are meant to be compared, so they need less.
 const LEAST_SHARE = 0.2;
 const LEAST_SHARE_OF_SAME_NAME = 0.02;
 // With this mode of uPlot.join, a gap in a line also covers the times that only other lines have.
 const NULL_EXPAND = 2;
 const DOTS_MAX = 60;
-// A state is drawn at least this many pixels wide.
-const LEAST_STATE_WIDTH = 3;
-const LANES_MAX = 4;
 const BAND_HEIGHT = 26;
 const TIME_AXIS_HEIGHT = 40;
 const FONT = "12px system-ui, sans-serif";
@@ -51,7 +44,7 @@ export class Chart {
     this.onRange = onRange;
     this.heightAround = heightAround;
     this.plots = [];
-    this.stateColors = new Map();
+    this.bands = new Bands();
     this.panels = h("div", {});
     this.tip = h("div", { class: "tip", hidden: true });
     this.element = h("div", { class: "plot", onmouseleave: () => { this.tip.hidden = true; } }, this.panels, this.tip);
@@ -87,7 +80,10 @@ export class Chart {
     const height = Math.round(Math.max(130, Math.min(420, room / groups.length - 26)));
     const digits = Math.max(3, ...lines.flatMap(({ low, high }) => [low, high].filter(Number.isFinite).map((end) => tick(Number(end.toPrecision(3))).length)));
     const indent = Math.min(110, 16 + 7 * digits);
-    const panels = [...groups.map((tracks) => [tracks, height, linePanel(tracks)]), ...bands.map((track) => [[track], BAND_HEIGHT, this.bandPanel(track)])];
+    const panels = [
+      ...groups.map((tracks) => [tracks, height, linePanel(tracks)]),
+      ...bands.map((track) => [[track], BAND_HEIGHT, this.bands.panel(track, shown.range, FONT, cssColor("--text"))]),
+    ];
     // The page must not shrink while the panels are replaced, or it would scroll.
     this.element.style.minHeight = `${this.element.clientHeight}px`;
     this.clear();
@@ -137,40 +133,6 @@ export class Chart {
     this.plots.push(plot);
   }
 
-  stateColor(track, state) {
-    if (state === true) return track.color;
-    const known = KNOWN_STATES.find(([names]) => names.test(state));
-    if (known) return known[1];
-    if (!this.stateColors.has(state)) this.stateColors.set(state, STATE_COLORS[this.stateColors.size % STATE_COLORS.length]);
-    return this.stateColors.get(state);
-  }
-
-  bandPanel(track) {
-    const { range } = this.shown;
-    const draw = (plot) => {
-      const { ctx, bbox } = plot;
-      const x = (seconds) => Math.max(bbox.left, Math.min(bbox.left + bbox.width, Math.round(plot.valToPos(seconds, "x", true))));
-      const all = runsOf(track, range).map((each) => ({ ...each, left: x(each.from), width: x(each.to) - x(each.from) }));
-      ctx.save();
-      Object.assign(ctx, { font: FONT.replace("12", 12 * uPlot.pxRatio), textAlign: "left", textBaseline: "middle" });
-      const leastWidth = LEAST_STATE_WIDTH * uPlot.pxRatio;
-      for (const { state, left, width, isAssumed, lane = 0, lanes = 1 } of inDrawingOrder(withLanes(all, leastWidth), ({ width }) => width <= leastWidth)) {
-        if (isAssumed && width <= leastWidth) continue;
-        const color = this.stateColor(track, state);
-        const height = bbox.height / lanes;
-        const box = [left, bbox.top + lane * height, Math.max(leastWidth, width - uPlot.pxRatio), height];
-        ctx.fillStyle = color + (isAssumed ? "22" : color === GREY ? "44" : width < 6 ? "" : "99");
-        // The colours are translucent, so a short "off" would vanish on top of a long "on".
-        ctx.clearRect(...box);
-        ctx.fillRect(...box);
-        ctx.fillStyle = cssColor("--text");
-        if (!isAssumed && width > 20) ctx.fillText(fitted(ctx, String(state), width - 10 * uPlot.pxRatio), left + 5 * uPlot.pxRatio, bbox.top + bbox.height / 2 + 1);
-      }
-      ctx.restore();
-    };
-    return { data: [[range.from / 1000, range.to / 1000], [null, null]], series: [{}], draw };
-  }
-
   // The values at the point of any line that is nearest to the pointer, and the states and held values at that time.
   // Over a band or steps, the time is that of the pointer.
   showTip(plot, panelTracks, event) {
@@ -196,9 +158,8 @@ export class Chart {
         return row(track.color, track.label, withUnit(number(value)), track.least[at] === track.greatest[at] ? "" : `${number(track.least[at])} – ${number(track.greatest[at])}`);
       }),
       ...tracks.filter((track) => track.isStates).flatMap((track) => {
-        const found = runAt(runsOf(track, this.shown.range), moment, plot.root.closest(".band") ? shortest : 0);
-        if (found) return [row(this.stateColor(track, found.state), track.label, String(found.state), found.isAssumed ? "last known" : "")];
-        return track.outages.some(({ from, to }) => from < moment * 1000 && moment * 1000 < to) ? [row(GREY, track.label, "no points")] : [];
+        const tip = this.bands.tipAt(track, this.shown.range, moment, plot.root.closest(".band") ? shortest : 0);
+        return tip ? [row(tip.color, track.label, tip.text, tip.note)] : [];
       }),
     ];
     const ns = followsPointer ? BigInt(Math.round(reach > 1 ? Math.round(pointer) * 1000 : pointer * 1000)) * 1000000n : toNs(closest.track.times[closest.at]);
@@ -209,12 +170,6 @@ export class Chart {
     this.tip.style.left = `${Math.max(0, left > box.width / 2 ? left - this.tip.offsetWidth - 20 : Math.min(left + 20, box.width - this.tip.offsetWidth))}px`;
     this.tip.style.top = `${Math.max(0, Math.min(top - 20, box.height - this.tip.offsetHeight))}px`;
   }
-}
-
-// The text, or its beginning if that still says something, within a width.
-function fitted(ctx, text, width) {
-  const length = Math.floor((text.length * width) / ctx.measureText(text).width);
-  return length >= text.length ? text : length > 8 ? `${text.slice(0, length - 3)}…` : "";
 }
 
 function nearest(sorted, value) {
@@ -311,47 +266,4 @@ function withGaps({ seconds, outages, isHeld }, columns) {
     }
   });
   return table;
-}
-
-// Adjacent short runs would cover each other, and a switch that chatters would look steady. So their states share the height.
-function withLanes(runs, leastWidth) {
-  const isShort = (run) => run !== undefined && !run.isAssumed && run.width <= leastWidth;
-  const isCrowded = (run, at) => isShort(run) && [runs[at - 1], runs[at + 1]].some((other) => isShort(other) && Math.abs(other.left - run.left) <= leastWidth);
-  const states = [...new Set(runs.filter(isCrowded).map(({ state }) => state))].sort().reverse();
-  const lanes = Math.min(LANES_MAX, states.length);
-  const laneOf = new Map(states.map((state, at) => [state, at % lanes]));
-  return runs.map((run, at) => (isCrowded(run, at) ? { ...run, lane: laneOf.get(run.state), lanes } : run));
-}
-
-// Short runs are drawn wider than they are, so they come after the long ones. Among them, the rarest state comes last.
-function inDrawingOrder(runs, isShort) {
-  const durations = new Map();
-  runs.forEach(({ state, from, to }) => durations.set(state, (durations.get(state) ?? 0) + to - from));
-  return runs.toSorted((a, b) => isShort(a) - isShort(b) || durations.get(b.state) - durations.get(a.state));
-}
-
-// The run that shows at a moment, if each is drawn at least `shortest` seconds long.
-function runAt(runs, moment, shortest) {
-  const ordered = inDrawingOrder(runs, ({ from, to }) => to - from < shortest);
-  const shown = ordered.findLast(({ from, to, isAssumed }) => from <= moment && moment < Math.max(to, isAssumed ? to : from + shortest));
-  return shown ?? runs.findLast(({ to }) => to === moment);
-}
-
-// The periods of equal state, in seconds, without the outages. After the last point of the series, its state is only assumed.
-function runsOf(track, range) {
-  const runs = [];
-  const add = (from, state) => {
-    if (state === null || state === runs.at(-1)?.state) return;
-    if (runs.length) runs.at(-1).to = from;
-    runs.push({ from, state });
-  };
-  add(range.from / 1000, track.before ?? null);
-  track.values.forEach((state, at) => add(track.seconds[at], state));
-  const final = runs.at(-1);
-  if (!final) return runs;
-  final.to = Math.max(final.from, (track.last ?? range.to) / 1000);
-  final.isAssumed = track.last < range.from;
-  final.endsWithPoint = final.to <= range.to / 1000;
-  runs.push({ from: final.to, to: Math.max(final.to, Date.now() / 1000), state: final.state, isAssumed: true });
-  return withoutOutages(runs, track.outages.map(({ from, to }) => ({ from: from / 1000, to: to / 1000 }))).filter(({ from }) => from <= range.to / 1000);
 }
