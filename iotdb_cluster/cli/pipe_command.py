@@ -4,7 +4,7 @@ import re
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -97,48 +97,63 @@ def pipe(
     \b
     iotdb-cluster pipe ulm --database root.plant --to centre.example:6667 --as root.ulm
     """
-    with ExitStack() as stack:
-        with _exit_if_refused():
-            check_pipe_name(name)
-            if verify and (once or adopt):
-                raise CommandRefused("--verify changes nothing, so it takes neither --once nor --adopt")
-            repairs = repair or overwrite is not None
-            if verify and repairs:
-                raise CommandRefused("--verify changes nothing, so it takes neither --repair nor --overwrite")
-            source_path = stored_path(database)
-            target_path = stored_path(target or database)
-            for path in (source_path, target_path):
-                check_database(path)
-            nodes = _centre_nodes(to)
-            timer = Timer()
-            addresses = ",".join(map(address_text, nodes))
-            options = PipeOptions(name, source_path, addresses, target_path, _interval(every), deletes)
-            # The flags and variables for TLS without "to" are those of the edge.
-            files = {"ca_file": to_ca_file, "cert_file": to_cert_file, "key_file": to_key_file}
-            has_tls = to_tls or any(files.values())
-            pace = Pace(timer, max_kbit)
-            if has_tls:
-                Certificates(*files.values()).contexts()  # A file that cannot be loaded is no reason to wait.
-            edge = PipeClient("at the edge", client_nodes(node), user, password, source_path, Pace(timer))
-            centre = PipeClient("at the centre", nodes, to_user, to_password, target_path, pace, tls=has_tls, **files)
-            centre.ca_flag = "--to-ca-file"
-            saved = None if overwrite is None else SavedValues(overwrite, centre)
-            if saved is not None:
-                saved.check_directory()
-                stack.callback(_tell_saved, saved)
-        stack.callback(edge.close)
-        stack.callback(centre.close)
-        set_up_logging(Settings(log_file=""))
-        if not has_tls and not all(is_loopback(host) for host, _ in nodes):
-            remedy = "anybody on the link can read the password and the points: --to-ca-file"
-            log.warning("pipe_without_tls", remedy=remedy)
+    repairs = repair or overwrite is not None
+    with _exit_if_refused():
+        if verify and (once or adopt):
+            raise CommandRefused("--verify changes nothing, so it takes neither --once nor --adopt")
+        if verify and repairs:
+            raise CommandRefused("--verify changes nothing, so it takes neither --repair nor --overwrite")
+        nodes = _centre_nodes(to)
+        options = _pipe_options(name, database, nodes, target or database, every, deletes=deletes)
+        tls = _centre_tls(to_ca_file, to_cert_file, to_key_file, is_wanted=to_tls)
+        timer = Timer()
+        edge = PipeClient("at the edge", client_nodes(node), user, password, options.database, Pace(timer))
+        centre = PipeClient("at the centre", nodes, to_user, to_password, options.target, Pace(timer, max_kbit), **tls)
+        centre.ca_flag = "--to-ca-file"
+    set_up_logging(Settings(log_file=""))
+    if not tls["tls"] and not all(is_loopback(host) for host, _ in nodes):
+        log.warning("pipe_without_tls", remedy="anybody on the link can read the password and the points: --to-ca-file")
+    with closing(edge), closing(centre), _saving_in(overwrite, centre) as saved:
         if verify:
             _verify(edge, centre, options)
-        else:
-            sender = PipeSender(
-                edge, centre, options, once=once or repairs, may_adopt=adopt, repairs=repairs, saved=saved
-            )
-            _send(centre, sender)
+            return
+        sender = PipeSender(edge, centre, options, once=once or repairs, may_adopt=adopt, repairs=repairs, saved=saved)
+        _send(centre, sender)
+
+
+def _pipe_options(
+    name: str, database: str, nodes: list[Address], target: str, every: str, *, deletes: bool
+) -> PipeOptions:
+    check_pipe_name(name)
+    source_path = stored_path(database)
+    target_path = stored_path(target)
+    for path in (source_path, target_path):
+        check_database(path)
+    addresses = ",".join(map(address_text, nodes))
+    return PipeOptions(name, source_path, addresses, target_path, _interval(every), deletes)
+
+
+def _centre_tls(ca_file: str | None, cert_file: str | None, key_file: str | None, *, is_wanted: bool) -> dict[str, Any]:
+    """The arguments for the centre's session. The flags and variables for TLS without "to" are those of the edge."""
+    has_tls = is_wanted or any((ca_file, cert_file, key_file))
+    if has_tls:
+        Certificates(ca_file, cert_file, key_file).contexts()  # A file that cannot be loaded is no reason to wait.
+    return {"tls": has_tls, "ca_file": ca_file, "cert_file": cert_file, "key_file": key_file}
+
+
+@contextmanager
+def _saving_in(directory: Path | None, centre: PipeClient) -> Iterator[SavedValues | None]:
+    """The user learns what was saved, however the sender ends."""
+    if directory is None:
+        yield None
+        return
+    saved = SavedValues(directory, centre)
+    with _exit_if_refused():
+        saved.check_directory()
+    try:
+        yield saved
+    finally:
+        _tell_saved(saved)
 
 
 @contextmanager
@@ -172,6 +187,11 @@ def _send(centre: PipeClient, sender: PipeSender) -> None:
             complain(f"the edge keeps unsent points for this pipe, until you run DROP PIPE {quoted(sender.pipe.name)}")
         sys.exit(REFUSED_STATUS if isinstance(error, PipeRefused) else 1)
     sender.end(None)
+    _tell_outcome(centre, sender)
+
+
+def _tell_outcome(centre: PipeClient, sender: PipeSender) -> None:
+    """Raises `CommandRefused` if the sides may still differ."""
     counts = sender.counts
     kilobytes = centre.pace.link_bytes / 1_000
     deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""
