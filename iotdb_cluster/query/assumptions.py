@@ -14,6 +14,8 @@ class Assumption(Enum):
     """A counter has fallen so far that it counts from zero again."""
     LEAP = auto()
     """A counter has leapt across zero, so its step is unknown."""
+    NO_RESTART = auto()
+    """A negative total has moved far towards zero. That counts as a rise, but it may be a restart."""
     LONG_GAP = auto()
     """A counter has changed across a gap that is too long, so its step is left out."""
     OPEN_END = auto()
@@ -29,6 +31,11 @@ _WARNINGS = {
     Assumption.LEAP: (
         "increase has not counted a leap across zero, first of {series} at {time}{others}. If that is an error code, "
         "leave it out, as in increase(CASE WHEN s >= 0 THEN s END). If the meter may run backwards, "
+        "add 'restarts'='false'"
+    ),
+    Assumption.NO_RESTART: (
+        "increase has counted a large step of a negative total towards zero as a rise, first of {series} at "
+        "{time}{others}. If the meter counts downwards and has restarted, use -increase(-s). If it never restarts, "
         "add 'restarts'='false'"
     ),
     Assumption.LONG_GAP: (

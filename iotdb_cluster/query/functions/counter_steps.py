@@ -27,7 +27,7 @@ _LOPSIDED_RATIO = 5
 class CounterSteps(NamedTuple):
     rises: Amounts
     assumed: dict[Assumption, Positions]
-    """The steps whose rise is not the difference of their readings."""
+    """The steps whose two readings leave their rise in doubt."""
 
 
 def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_restart: bool) -> CounterSteps:
@@ -40,10 +40,12 @@ def counter_steps(earlier: Values, later: Values, is_bridged: Mask, *, may_resta
         (unusual,) = (is_bridged & ((rises < 0) | (earlier < 0))).nonzero()
         before, after = earlier[unusual].astype(np.float64), later[unusual].astype(np.float64)
         restarts = unusual[(after >= 0) & (after < before) & (before - after > before / _JITTER_RATIO)]
-        leaps = unusual[_is_leap(np.minimum(before, after), np.maximum(before, after))]
+        is_leap = _is_leap(np.minimum(before, after), np.maximum(before, after))
+        leaps = unusual[is_leap]
+        towards_zero = unusual[~is_leap & (before < 0) & (after - before > -before / _JITTER_RATIO)]
         rises[restarts] = later[restarts]
         rises[leaps] = 0
-        assumed |= {Assumption.RESTART: restarts, Assumption.LEAP: leaps}
+        assumed |= {Assumption.RESTART: restarts, Assumption.LEAP: leaps, Assumption.NO_RESTART: towards_zero}
     return CounterSteps(rises, assumed)
 
 

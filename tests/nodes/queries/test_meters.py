@@ -9,7 +9,7 @@ from iotdb_cluster.errors import RequestError
 from tests.nodes.queries.sensor import DAY, HOUR, MINUTE, Sensor
 
 POSITIVE = "CASE WHEN s > 0 THEN s END"
-RESTART, LEAP, GAP = "restart", "leap across zero", "left out the rise"
+RESTART, LEAP, GAP, RETURN = "restart", "leap across zero", "left out the rise", "towards zero"
 
 
 @pytest.fixture
@@ -23,7 +23,9 @@ def each_hour(*values):
 
 
 def warned_of(meter):
-    return [words for words in (RESTART, LEAP, GAP) if words in (meter.session.warning or "").partition(". ")[0]]
+    return [
+        words for words in (RESTART, LEAP, GAP, RETURN) if words in (meter.session.warning or "").partition(". ")[0]
+    ]
 
 
 METERS = {
@@ -32,13 +34,14 @@ METERS = {
     "a restart": ([98, 100, 89, 95], 97, [RESTART]),
     "an unsigned register wraps": ([65_520, 65_530, 4], 14, [RESTART]),
     "a signed register wraps": ([32_760, 32_766, -32_764, -32_758], 12, [LEAP]),
-    "a signed register passes zero": ([-50, -20, 10, 40], 90, []),
+    "a signed register passes zero": ([-50, -20, 10, 40], 90, [RETURN]),
     "an error code": ([700, 701, -9_999, -9_999, 704, 706], 3, [LEAP]),
     "an error code at zero": ([0, -9_999, 0, 2], 2, [LEAP]),
     "the error code -1": ([40, 41, -1, 43, 44], 2, [LEAP]),
     "a daily counter restarts just below zero": ([0, 14, -0.2, 0.5], 14.7, [LEAP]),
     "a meter runs backwards": ([-7_000, -7_001, -7_002, -7_003], -3, []),
     "such a meter restarts": ([-80_000, -80_050, -20, -70], -100, [LEAP]),
+    "such a meter has jitter": ([-50, -49, -52], -2, []),
 }
 
 
@@ -49,6 +52,16 @@ def test_a_step_counts_alike_within_a_window_and_across_its_border(meter, values
     assert warnings == warned_of(meter)
     assert pytest.approx(rise) == sum(meter.hourly("increase(s)", len(values)))
     assert warnings == warned_of(meter)
+
+
+@pytest.mark.parametrize("after_restart", [0, -0.25])
+def test_a_small_negative_total_that_restarts_gets_a_warning_with_a_remedy_that_works(meter, after_restart):
+    meter.reports(each_hour(0, -1, -2, after_restart, -3))
+    assert [-3] == meter.ask("increase(s)")
+    assert [RETURN] == warned_of(meter)
+    assert f"{meter.path}.s at 1970-01-01T03:00:00+00:00" in meter.session.warning
+    assert "-increase(-s)" in meter.session.warning
+    assert [-5] == meter.ask("-increase(-s)")
 
 
 def test_without_restarts_each_step_counts_as_it_is(meter):
