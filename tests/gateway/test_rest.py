@@ -6,6 +6,7 @@ import json
 import socket
 from contextlib import closing
 from typing import Any
+from urllib.parse import unquote
 
 import pyarrow as pa
 import pyarrow.csv
@@ -45,6 +46,19 @@ def test_a_tablet_may_keep_its_types_after_a_widening(http: Http, database: str,
     assert SUCCESS == http.post("/rest/v2/insertTablet", of(database, TABLET | {"timestamps": [3, 4]})).json
     answer = http.post("/rest/v2/query", {"sql": f"select n from {machine}"}).json
     assert (["DOUBLE"], [[1, 2, 1, 2]]) == (answer["data_types"], answer["values"])
+
+
+@pytest.mark.parametrize("accept", ["application/json", "text/csv", "application/vnd.apache.arrow.stream"])
+def test_the_warning_of_a_query_is_in_a_header(http: Http, session: Session, database: str, accept: str) -> None:
+    device = f"root.{database}.电表"
+    session.insert_tablet(device, ["s"], ["INT32"], [1, 2], [[620, 30]])
+    warned, plain = (
+        http.post("/rest/v2/query", {"sql": f"SELECT {item} FROM {device}"}, headers=ROOT | {"Accept": accept})
+        for item in ("increase(s)", "s")
+    )
+    assert f"a restart from zero, first of {device}.s" in unquote(warned.headers["sql-warning"])
+    assert b"warning" not in warned.body
+    assert "sql-warning" not in plain.headers
 
 
 def test_a_tablet_comes_back_by_column(http: Http, machine: str) -> None:

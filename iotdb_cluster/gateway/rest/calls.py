@@ -5,10 +5,12 @@ the status 401, and an error that may pass has 503. Clients such as EMQX keep th
 """
 
 import json
+import string
 from collections.abc import Callable, Generator, Iterator, Mapping
 from functools import partial
 from http import HTTPStatus
 from typing import Any
+from urllib.parse import quote
 
 from starlette.responses import JSONResponse, Response
 
@@ -52,6 +54,10 @@ CODES = {
 """The codes of IoTDB 0.10 as IoTDB numbers them since 1.0."""
 INIT_AUTH_ERROR = 800
 TOO_MANY_ROWS = 708
+
+_WARNING_MAX_BYTES = 2_000
+"""A proxy may refuse a response whose headers exceed 4 kB."""
+_PLAIN_IN_HEADER = string.punctuation.replace("%", " ")
 
 
 def answer_error(error: HttpRefused | RequestError) -> Response:
@@ -175,9 +181,10 @@ class Rest:
         guard = call.parameter("guard").lower() in ("true", "1")
         for media_type, write in ((CSV, partial(csv_parts, guard=guard)), (ARROW, arrow_parts)):
             if media_type in accept:
-                return StreamedResponse(call.gateway, _parts(call, sql, write), media_type)
+                return _streamed(call, sql, write, media_type)
         with call.session(for_user_sql=True) as session, session.query(sql) as result:
-            return Response(self.data_set(result, sql, row_limit), media_type="application/json")
+            data_set = self.data_set(result, sql, row_limit)
+            return Response(data_set, headers=_warning_header(session), media_type="application/json")
 
     def data_set(self, result: Result, sql: str, row_limit: int) -> str:
         """A result as JSON in IoTDB's form. Names of series are in `expressions`, other columns in `column_names`."""
@@ -203,6 +210,25 @@ def _insert(session: Session, rows: JsonRows) -> None:
         raise next(filter(is_transient, error.errors.values()), error) from error
 
 
-def _parts(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]]) -> Generator[bytes, None, None]:
-    with call.session(for_user_sql=True) as session, session.query(sql) as result:
-        yield from write(result)
+def _streamed(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]], media_type: str) -> Response:
+    """The headers go out before the later pages are read, so they have only the warning of the first page."""
+    headers: dict[str, str] = {}
+
+    def parts() -> Generator[bytes, None, None]:
+        with call.session(for_user_sql=True) as session, session.query(sql) as result:
+            headers.update(_warning_header(session))
+            yield from write(result)
+
+    response = StreamedResponse(call.gateway, parts(), media_type)
+    response.headers.update(headers)
+    return response
+
+
+def _warning_header(session: Session) -> dict[str, str]:
+    """The body cannot have the warning, because clients that are generated from OpenAPI may refuse an unknown key."""
+    if not session.warning:
+        return {}
+    encoded = quote(session.warning, _PLAIN_IN_HEADER, errors="replace")
+    if len(encoded) > _WARNING_MAX_BYTES:
+        encoded = encoded[:_WARNING_MAX_BYTES].rpartition(" ")[0] + " ..."
+    return {"Sql-Warning": encoded.strip()}
