@@ -661,7 +661,8 @@ service ClientExtension extends rpc.TSIService {
    * docs/internals/wire/payloads.md has the bytes.
    */
   PipeAnswer pipeView(1: i64 sessionId, 2: string database, 3: string name, 4: bool creates)
-  PipeAnswer pipeStep(1: i64 sessionId, 2: binary step)
+  /** readsNotes is absent for a sender of release 0.5.0. */
+  PipeAnswer pipeStep(1: i64 sessionId, 2: binary step, 3: bool readsNotes)
   PipeAnswer pipeSchema(1: i64 sessionId, 2: binary database, 3: binary knownDigest)
   PipeAnswer pipeTallies(1: i64 sessionId, 2: binary request)
   PipeAnswer pipeSeries(1: i64 sessionId, 2: binary sender, 3: binary schema)

@@ -96,7 +96,8 @@ class PipeClient(InternalSession):
         return self._seen(self._ask("pipeView", self.database.path, name, creates))
 
     def step(self, step: PipeStep) -> PipeView:
-        return self._seen(self._ask("pipeStep", step.encode()))
+        reads_notes = True
+        return self._seen(self._ask("pipeStep", step.encode(), reads_notes))
 
     # -- reading -------------------------------------------------------------------------------------------------------
 

@@ -1,11 +1,15 @@
-"""Decides by the records of both sides whether a sender may go on, and what it must compare again."""
+"""Decides by the state of both sides whether a sender may go on, and what it must compare again."""
 
 from iotdb_cluster.metagroup.pipe import Pipe, PipeView
 from iotdb_cluster.metagroup.pipe_steps import Resync
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.pipes import Database, PipeRefused
+from iotdb_cluster.types.pipes import Database, PipeRefused, PipeSchema, Scope
 
 _ADOPT = "start the sender once with --adopt. It adds what the centre lacks, and neither replaces nor removes anything"
+
+_RECENT_DAYS = 7
+"""Only the points of so many days are counted to find out whether clients write to the centre."""
 
 
 def has_gone_back(pipe: Pipe, centre: PipeView) -> bool:
@@ -62,3 +66,28 @@ def resync_of(pipe: Pipe, source: Database, centre: PipeView, *, may_adopt: bool
             "time. If no other copy of it runs"
         )
     raise PipeRefused(f"{reason}, {_ADOPT}")
+
+
+def check_no_takeover(edge: PipeClient, centre: PipeClient, pipe: Pipe, now_ms: int) -> None:
+    """Raise `PipeRefused` if clients write to the centre instead of the edge. `now_ms` is the centre's time.
+
+    A restore erases the records of a failover, but the newer points remain as its sign. Points from before the pipe's
+    last take, or far in the future, are no sign: the pipe may have sent them, and the edge may have deleted them since.
+    """
+    precision = edge.precision
+    now = now_ms * precision.per_ms
+    first = max(now - _RECENT_DAYS * precision.per_day, pipe.taken_at_ms * precision.per_ms)
+    recent = Scope(first, now + precision.per_day)
+    (at_centre,) = centre.digests([recent])
+    if not at_centre:
+        return
+    devices = edge.schema(PipeSchema()).devices
+    (at_edge,) = edge.digests([recent])
+    for key, theirs in sorted(at_centre.items()):
+        newest = at_edge[key].last if key in at_edge else edge.deleted.of(theirs.device)
+        if theirs.device in devices and theirs.last > newest:
+            device = current_path_text(centre.database.path + theirs.device)
+            raise PipeRefused(
+                f"{device} has newer points at the centre than at the edge, so the centre may have taken over. The "
+                f"pipe would undo later corrections there. To go on all the same, {_ADOPT}"
+            )

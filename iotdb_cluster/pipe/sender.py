@@ -25,7 +25,7 @@ from iotdb_cluster.pipe.copier import Copier
 from iotdb_cluster.pipe.gaps import Gaps
 from iotdb_cluster.pipe.lease import STEP_S, PipeLease
 from iotdb_cluster.pipe.outbox import Counts
-from iotdb_cluster.pipe.resync import has_gone_back, highest_checkpoint, resync_of
+from iotdb_cluster.pipe.resync import check_no_takeover, has_gone_back, highest_checkpoint, resync_of
 from iotdb_cluster.pipe.saved_values import SavedValues
 from iotdb_cluster.pipe.schema_differences import left_out_text
 from iotdb_cluster.pipe.schemas import SchemaCopy
@@ -179,7 +179,11 @@ class PipeSender:
         self._schemas.forget()
 
     def _compare_all(self, resync: Resync, centre: PipeView) -> None:
-        if has_gone_back(self.pipe, centre):
+        is_restored = has_gone_back(self.pipe, centre)
+        has_user_decided = self._may_adopt or self._conflicts.saved is not None
+        if (is_restored or centre.is_former_target) and not has_user_decided:
+            check_no_takeover(self._edge, self._centre, self.pipe, centre.now_ms)
+        if is_restored:
             self._gaps.after_centre_went_back()
         if resync is Resync.ADOPT and not self._may_adopt and not self._centre.schema(PipeSchema()).devices:
             resync = Resync.ALL  # An empty target has nothing to protect.

@@ -40,11 +40,13 @@ class PipeService:
             state = await call.fresh_state()
         return _view_answer(call.view(state, path, name))
 
-    async def step(self, session_id: int, body: bytes, session: Session) -> structs.PipeAnswer:
+    async def step(
+        self, session_id: int, body: bytes, reads_notes: bool | None, session: Session
+    ) -> structs.PipeAnswer:
         call = PipeCall(self._node, session)
         match step := read_all(read_pipe_step, "step of a pipe", body):
             case PipeOpened():
-                view = await edge.open_pipe(call, step)
+                view = await edge.open_pipe(call, step, reads_notes=bool(reads_notes))
             case PipeAdvanced() | PipeLinked():
                 view = await edge.advance_pipe(call, step)
             case PipeAccepted():

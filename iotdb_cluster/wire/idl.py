@@ -143,6 +143,7 @@ OPTIONAL_ARGUMENTS = {
     "mergeSchema": {"groupLimit"},
     "nearlyFull": {"header"},
     "offerStore": {"header", "committed"},
+    "pipeStep": {"readsNotes"},
     "pullMove": {"header", "digest"},
     "readFile": {"header"},
     "readIndex": {"header"},

@@ -1,6 +1,7 @@
 """A pipe after an accident: it overwrites nothing unasked, mends or lists each gap, and proves what it compared."""
 
 from contextlib import nullcontext
+from unittest.mock import patch
 
 import pytest
 
@@ -8,6 +9,7 @@ from iotdb_cluster.metagroup import pipe as stored_pipe
 from iotdb_cluster.metagroup.losses import LossCause
 from iotdb_cluster.metagroup.pipe_notes import LeftOutSeries
 from iotdb_cluster.pipe import gaps, sweep
+from iotdb_cluster.pipe.client import PipeClient
 from iotdb_cluster.types.formats import FORMAT_6
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import DataType
@@ -60,6 +62,57 @@ def test_a_restored_main_site_leaves_the_corrections_of_the_standby(any_sites, m
     sites.once(repairs=True)
     assert sites.edge.content() | {(BAR, 20): 20.5} == sites.centre.content()
     assert [("ulm", LossCause.VALUES_KEPT, f"{SOURCE}.{BAR}", 20, 20)] == sites.edge.losses()
+
+
+@pytest.mark.parametrize("accident", ["main restored", "pipe dropped at main", "standby restored", "standby set back"])
+def test_a_sender_that_knows_nothing_of_the_failover_is_refused_by_a_standby_with_newer_points(sites, accident):
+    disks = sites.centre.disks()
+    sites.once()
+    sites.centre.sql("DROP PIPE ulm")
+    if accident == "main restored":
+        sites.edge.restore(sites.edge.content())
+    elif accident == "pipe dropped at main":
+        sites.edge.sql("DROP PIPE ulm")
+    elif accident == "standby restored":
+        sites.centre.restore(sites.centre.content())
+    else:
+        sites.centre.go_back_to(disks)
+    sites.sleep(5)
+    sites.centre.put(BAR, [20, sites.edge.now], 20.5)
+    sites.edge.put(RPM, [sites.edge.now + 1])
+    at_standby = sites.centre.content()
+    for _ in range(2):
+        with pytest.raises(PipeRefused, match="root.ulm.press has newer points at the centre.*--adopt"):
+            sites.once()
+    assert (at_standby, [LossCause.VALUES_KEPT]) == (sites.centre.content(), causes(sites.once(may_adopt=True)))
+    assert sites.edge.content() | at_standby == sites.centre.content()
+
+
+def test_deleted_and_future_points_and_other_devices_are_no_sign_of_a_failover(sites):
+    now = sites.edge.now
+    sites.edge.put(BAR, [now - HOUR_MS, now + 1_000 * HOUR_MS])
+    sites.edge.put(RPM, [now + HOUR_MS])
+    sites.once()
+    sites.edge.delete(BAR, now - HOUR_MS, now + 1_000 * HOUR_MS)
+    sites.centre.restore(sites.centre.content() | {("kiln.heat", now + HOUR_MS): 1.5})
+    assert [] == sites.once().losses
+
+
+def test_a_sender_that_reads_no_notes_is_refused_until_the_conflicts_are_decided(sites, tmp_path):
+    def send_as_release_0_5():
+        with patch.object(
+            PipeClient, "step", lambda self, step: self._seen(self._ask("pipeStep", step.encode(), None))
+        ):
+            sites.once()
+
+    send_as_release_0_5()
+    for correct in (lambda: sites.centre.put(BAR, [20], 20.5), lambda: sites.centre.tag(BAR, "bar")):
+        correct()
+        sites.once(may_adopt=True)
+        with pytest.raises(PipeRefused, match="upgrade the sender"):
+            send_as_release_0_5()
+        sites.once(overwrite=tmp_path)
+        send_as_release_0_5()
 
 
 def test_pending_changes_do_not_undo_a_correction_at_the_standby(any_sites):

@@ -71,7 +71,8 @@ def test_the_senders_of_both_releases_take_turns_before_and_after_the_upgrade(ol
         start(machines[old_side], THIS)
         assert "--overwrite" in send(THIS, "--repair", 1)
         assert "rpm" in centre.rows(f"SHOW TIMESERIES {TARGET}.pump.rpm")[0]["Tags"]
-        assert "the sides may differ in 2 periods" in send(old, "--once", 1)
+        assert "upgrade the sender" in send(old, "--once", 2)
+        assert "with another value" in send(old, "--verify", 1)
         assert edge.content() | {("pump.rpm", 5_000): 20.5} == centre.content()
 
         send(THIS, f"--overwrite {tmp_path / 'replaced'}", 0)

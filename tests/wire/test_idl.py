@@ -162,7 +162,7 @@ def test_a_header_is_the_only_argument_that_may_be_absent() -> None:
         for field in method.args.fields
         if not field.required
     }
-    assert {"header", "bucket", "groupLimit", "code", "digest", "committed", "condition"} == optional
+    assert {"header", "bucket", "groupLimit", "code", "digest", "committed", "condition", "readsNotes"} == optional
 
 
 def test_values_are_given_to_a_struct_in_the_order_of_its_ids() -> None:

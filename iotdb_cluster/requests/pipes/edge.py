@@ -7,7 +7,7 @@ from functools import partial
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.metagroup.continuous_query_steps import PointsChanged
 from iotdb_cluster.metagroup.member import continuous_query_plan
-from iotdb_cluster.metagroup.pipe import PipeOptions, PipeView
+from iotdb_cluster.metagroup.pipe import Pipe, PipeOptions, PipeView
 from iotdb_cluster.metagroup.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, SourceDamaged
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.payloads.plans import encode_plan
@@ -24,7 +24,7 @@ from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from iotdb_cluster.types.jobs import safe_text
 from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.pipes import check_pipe_name
+from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
 from iotdb_cluster.types.plans import TakeChangesPlan
 from iotdb_cluster.types.sizes import CALL_BYTES
 
@@ -32,7 +32,7 @@ _SPANS_MAX = 4_096
 _ID_MAX_BYTES = 16
 
 
-async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
+async def open_pipe(call: PipeCall, step: PipeOpened, *, reads_notes: bool) -> PipeView:
     node = call.node
     options = _checked(step.options)
     check_id(step.lease_id)
@@ -51,6 +51,8 @@ async def open_pipe(call: PipeCall, step: PipeOpened) -> PipeView:
         is_after_error = not step.may_create
         if ends_deletes or is_after_error:
             await node.group_client.retry_while_moving(partial(_collect, call, options.database), call.deadline)
+        if not reads_notes:
+            _check_nothing_protected((await call.fresh_state()).pipes.named(options.name))
         state = await call.enter(state, step)
     await GuardedExpiries(node.context, node.cluster, node.group_client).guard(options.database, call.deadline)
     return call.view(state, options.database, options.name)
@@ -81,6 +83,16 @@ async def _permitted_state(call: PipeCall, path: str) -> MetaState:
     state = await call.fresh_state()
     call.permissions.require(USE_PIPE, [ROOT])
     return await call.state_with(database_in(state, path))
+
+
+def _check_nothing_protected(pipe: Pipe) -> None:
+    """A sender of release 0.5.0 cannot read the stored protection, so it must not run while there is one."""
+    protection = pipe.notes.protection
+    if protection is not None and (protection.uncompared or protection.values or protection.labels):
+        raise PipeRefused(
+            f"the pipe {pipe.name} protects values or labels at its centre, which a sender of release 0.5.0 would "
+            "overwrite without a copy: upgrade the sender"
+        )
 
 
 def _checked(options: PipeOptions) -> PipeOptions:
