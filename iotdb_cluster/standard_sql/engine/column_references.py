@@ -8,7 +8,7 @@ from sqlglot import exp
 
 from iotdb_cluster.standard_sql.engine.meanings.scopes import Scopes
 from iotdb_cluster.standard_sql.engine.names import Written, ambiguous
-from iotdb_cluster.standard_sql.engine.relations import named_tables
+from iotdb_cluster.standard_sql.engine.relations import cte_of, named_tables
 from iotdb_cluster.standard_sql.engine.tables import Table
 from iotdb_cluster.standard_sql.errors import PgError, SqlState
 
@@ -49,6 +49,30 @@ def with_listed_names(tree: exp.Expr, find: Callable[[exp.Table], Table | pa.Tab
         _rename(column, listed, source)
     _check_joins(tree, tables)
     return tree
+
+
+def check_qualified_columns(tree: exp.Expr, find: Callable[[exp.Table], Table | pa.Table | None]) -> None:
+    """Refuse `north.press.power` inside a subquery of `south.press`. DuckDB would take the nearest `press`."""
+    for column in tree.find_all(exp.Column):
+        namesakes = list(_relations_named_by(column)) if column.db else []
+        if len(namesakes) < 2:
+            continue
+        meant = find(exp.Table(this=column.args["table"].copy(), db=column.args["db"].copy()))
+        nearest = namesakes[0]
+        is_meant = isinstance(nearest, exp.Table) and not (nearest.alias or cte_of(nearest)) and find(nearest) is meant
+        if isinstance(meant, Table) and not is_meant:
+            text = f'"{column.db}.{column.table}" is hidden by another table of that name: give them aliases with AS'
+            raise PgError(SqlState.AMBIGUOUS_ALIAS, text)
+
+
+def _relations_named_by(column: exp.Column) -> Iterator[exp.Expr]:
+    """The tables and subqueries around a column that have the name of its table. The nearest comes first."""
+    select = column.parent_select
+    while select is not None:
+        for relation in select.find_all(exp.Table, exp.Subquery, exp.Lateral):
+            if relation.parent_select is select and relation.alias_or_name.lower() == column.table.lower():
+                yield relation
+        select = select.parent_select
 
 
 def _listed_name(written: Written, table: Table) -> str:

@@ -13,7 +13,7 @@ from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.standard_sql.engine.column_references import with_listed_names, written_name
+from iotdb_cluster.standard_sql.engine.column_references import check_qualified_columns, with_listed_names, written_name
 from iotdb_cluster.standard_sql.engine.duck import Duck, Limits, error_of
 from iotdb_cluster.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.standard_sql.engine.listings import ListingCache
@@ -168,7 +168,7 @@ class Engine:
                     parameters = [Parameter(each.value, kind) for each, kind in zip(parameters, types, strict=False)]
                 tree = self._prepared(query, parameters)
                 if self.pushdown and any(isinstance(found, Table) for found in self._resolved.values()):
-                    replace_subqueries(tree, partial(self._values_of, statement))
+                    replace_subqueries(tree, partial(self._rows_of, statement))
                 schema = self._bind(statement, tree, pushdown=self.pushdown)
                 if query.is_explain:
                     schema = _EXPLAIN_SCHEMA
@@ -206,6 +206,7 @@ class Engine:
         tree = with_values(query.tree, parameters)
         if self.extension is not None:
             tree = self.extension.rewrite(tree)
+        check_qualified_columns(tree, self._resolve_known)
         return with_listed_names(with_fixed_now(tree, datetime.now(UTC)), self._resolve)
 
     def _bind(self, statement: Statement, tree: exp.Expr, *, pushdown: bool) -> pa.Schema:
@@ -226,7 +227,7 @@ class Engine:
             statement.read_scan(node, scan)
         return statement.bind(tree)
 
-    def _values_of(self, outer: Statement, subquery: exp.Expr, most: int) -> pa.Array | None:
+    def _rows_of(self, outer: Statement, subquery: exp.Expr, most: int) -> pa.Table | None:
         """Run a subquery before its query. If DuckDB refuses it, the whole query decides what that means."""
         with closing(self._new_statement()) as statement, self._interruption.stoppable(statement.interrupt):
             try:
@@ -235,14 +236,14 @@ class Engine:
                 # Usually, it names a column of the outer query.
                 self._interruption.check()
                 return None
-            if len(schema) != 1 or not can_be_constant(schema.types[0]):
+            if not all(map(can_be_constant, schema.types)):
                 return None
-            values = statement.first_values(most + 1)
+            rows = statement.first_rows(most + 1)
             self._interruption.check()
-            if values is None or len(values) > most:
+            if rows is None or len(rows) > most:
                 return None
             outer.earlier_scans += statement.scans
-            return values
+            return rows
 
     def _resolve(self, node: exp.Table) -> Table | pa.Table:
         key = written_name(node.args["db"]) if node.db else None, written_name(node.this)

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from iotdb_cluster.standard_sql.engine.reader import NodeReader
-from iotdb_cluster.standard_sql.engine.tables import Tables, tables_of
+from iotdb_cluster.standard_sql.engine.tables import ListedDatabase, Tables, tables_of
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.sizes import MIB
 
@@ -30,7 +30,7 @@ class ListingCache:
         if known is not None and known.version == version:
             return known.tables
         devices = reader.devices(database)
-        tables = tables_of(schema, database, devices, reader.precision)
+        tables = tables_of(schema, ListedDatabase(database, version), devices, reader.precision)
         # A grant that is revoked and given again brings its version back. So a listing must be of exactly that version.
         if reader.schema_version(database) == version:
             series_count = sum(map(len, {id(device.series): device.series for device in devices}.values()))

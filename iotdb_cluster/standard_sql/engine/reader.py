@@ -10,7 +10,7 @@ from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.standard_sql.engine.tables import Device
 from iotdb_cluster.types.devices import DeviceScan, RowChoice, RowLimit
-from iotdb_cluster.types.paths import is_prefix, stored_path
+from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.precision import Precision
 
 _NO_DEVICE = "root.__none.__none"
@@ -24,7 +24,6 @@ class NodeReader:
         self._session = session
         self._interruption = interruption
         self._lock = threading.Lock()
-        self._versions: dict[str, int] = {}
         self._takes_clauses = False
 
     @property
@@ -43,13 +42,7 @@ class NodeReader:
     def schema_version(self, database: str) -> int:
         """A number that changes with the result of `devices`."""
         with self._request():
-            self._versions.pop(database, None)
-            self._versions[database] = self._session.schema_version(f"{database}.**")
-            return self._versions[database]
-
-    def listed_version(self, device: str) -> tuple[str, int]:
-        """The database of a listed device, and its last `schema_version`. That is the version of a new statement."""
-        return next(each for each in reversed(self._versions.items()) if is_prefix(each[0], device))
+            return self._session.schema_version(f"{database}.**")
 
     def devices(self, database: str) -> list[Device]:
         with self._request():

@@ -72,20 +72,21 @@ class Statement:
         batch_rows = min(_BATCH_ROWS, 1 + _BATCH_CELLS // len(self._bound.schema))
         return self._to_the_end(self._streams.enter_context(self._bound.relation.to_arrow_reader(batch_rows)))
 
-    def first_values(self, count: int) -> pa.Array | None:
-        """Run a query of one column until it has so many rows. None if DuckDB fails, but a scan's error is raised."""
+    def first_rows(self, count: int) -> pa.Table | None:
+        """Run the query until it has so many rows. None if DuckDB fails, but a scan's error is raised."""
         assert self._bound is not None
-        values = pa.array([], self._bound.schema.types[0])
+        schema = self._bound.schema
+        batches = []
         try:
             for batch in self.start():
-                values = pa.concat_arrays([values, batch.column(0).cast(values.type)])
-                if len(values) >= count:
+                batches.append(pa.record_batch(batch.columns, schema=schema))
+                if sum(map(len, batches)) >= count:
                     break
         except (duckdb.Error, pa.ArrowException, OSError):
             if self.scan_error is not None:
                 raise self.scan_error from None
             return None
-        return values
+        return pa.Table.from_batches(batches, schema)
 
     def evaluate(self, query: exp.Expr, rows: pa.Table | None = None) -> Values | None:
         """Run a part of the query before the rest. It may read `rows` under the name `GIVEN`.

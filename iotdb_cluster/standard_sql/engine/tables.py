@@ -58,12 +58,19 @@ class Field:
         return series.get(self.measurement) in self.series_types
 
 
+class ListedDatabase(NamedTuple):
+    path: str
+    schema_version: int
+    """As it was before the devices were listed. So any change that the listing may lack gives another version."""
+
+
 class Table:
     """A row is one device at one time. The columns are the time, then the `keys`, then the `fields`."""
 
     def __init__(
         self,
         schema_name: str,
+        database: ListedDatabase,
         name: str,
         devices: Sequence[Device],
         precision: Precision,
@@ -72,6 +79,7 @@ class Table:
         has_device: bool,
     ) -> None:
         self.schema_name = schema_name
+        self.database = database
         self.name = name
         self.devices = devices
         self.precision = precision
@@ -180,8 +188,8 @@ class Tables(NamedTuple):
     """By the listed name."""
 
 
-def tables_of(schema_name: str, database: str, devices: Iterable[Device], precision: Precision) -> Tables:
-    depth = len(nodes_of(database))
+def tables_of(schema_name: str, database: ListedDatabase, devices: Iterable[Device], precision: Precision) -> Tables:
+    depth = len(nodes_of(database.path))
     everything = sorted(devices, key=lambda device: device.path)
     members: dict[str, list[Device]] = defaultdict(list)
     needs_device: set[str] = set()
@@ -194,14 +202,15 @@ def tables_of(schema_name: str, database: str, devices: Iterable[Device], precis
         if len(tag_keys) < len(nodes) - 1:
             needs_device.add(name)
 
-    tables = {ALL_DEVICES: Table(schema_name, ALL_DEVICES, everything, precision, has_tags=False, has_device=True)}
+    all_devices = Table(schema_name, database, ALL_DEVICES, everything, precision, has_tags=False, has_device=True)
+    tables = {ALL_DEVICES: all_devices}
     spellings = sorted(members)
     names = Names(
         [Named(ALL_DEVICES, "all", is_permanent=True), *(Named(each, "table") for each in spellings)], fold=str
     )
     for name, spelling in zip(names.listed[1:], spellings, strict=True):
         own, has_device = members[spelling], spelling in needs_device
-        tables[name] = Table(schema_name, name, own, precision, has_tags=True, has_device=has_device)
+        tables[name] = Table(schema_name, database, name, own, precision, has_tags=True, has_device=has_device)
     return Tables(names, tables)
 
 

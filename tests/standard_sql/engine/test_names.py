@@ -89,3 +89,12 @@ def test_a_table_in_another_case_does_not_take_a_name(database):
     database.execute("INSERT INTO $.Press(time, v) VALUES (1, 1)", "INSERT INTO $.press(time, v) VALUES (1, 2)")
     assert database.error("SELECT v FROM press").message.endswith(f'{database.name}."Press" or {database.name}."press"')
     assert [(1, 2)] == database.rows('SELECT a.v, b.v FROM "Press" a, "press" b')
+
+
+def test_a_table_of_another_schema_is_not_taken_for_its_namesake_in_a_subquery(database):
+    north, south = database.name, f"{database.name}_south"
+    database.execute("INSERT INTO $.m(time, v) VALUES (1, 1), (2, 2)", "INSERT INTO $_south.m(time, v) VALUES (1, 2)")
+    sql = f"SELECT v FROM {north}.m {{}} WHERE EXISTS (SELECT 1 FROM {south}.m WHERE {south}.m.v = {{}})"
+    assert "give them aliases" in database.error(sql.format("", f"{north}.m.v")).message
+    assert [(2,)] == database.rows(sql.format("AS n", "n.v"))
+    assert [(1,), (2,)] == sorted(database.rows(sql.format("", "2")))

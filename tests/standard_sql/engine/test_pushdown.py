@@ -265,6 +265,21 @@ def test_scalar_subqueries(plant, sql, parts):
 
 
 @pytest.mark.parametrize(
+    ("bounds", "parts"),
+    [
+        ("min(time), max(time) FROM pump WHERE id = 'c'", ["1 of 4", f"4 of 4; times: from {START + HOUR} to"]),
+        ("time, time, flow, id FROM pump ORDER BY 1 DESC LIMIT 1", ["newest rows: 1", "4 of 4; times: from"]),
+        ("time, time FROM pump WHERE id = 'x' LIMIT 1", ["0 of 4", "times: none"]),
+        ("min(time), max(time), true FROM pump WHERE id = 'c'", ["1 of 4", "4 of 4; times: all"]),
+        ("date '2024-10-27', date '2024-10-28', true", [f"times: from {START} to"]),
+    ],
+)
+def test_a_with_query_of_one_row_gives_both_bounds(plant, bounds, parts):
+    within = "time BETWEEN (SELECT since FROM span) AND (SELECT until FROM span)"
+    check(plant, f"WITH span(since, until) AS (SELECT {bounds}) SELECT * FROM pump, span WHERE {within}", *parts)
+
+
+@pytest.mark.parametrize(
     ("subquery", "state"), [("flow", "21000"), ("max(strokes) / 0", "22012"), ("nothing", "42703")]
 )
 def test_a_subquery_that_runs_first_keeps_its_error(plant, subquery, state):

@@ -1,10 +1,16 @@
 """A query is translated once for its shape, and still sees its own constants and the present data."""
 
+import re
+from contextlib import suppress
 from unittest.mock import Mock
 
 import pytest
+from sqlglot import exp
 
 from iotdb_cluster.standard_sql.engine import parse, shapes, statement
+from iotdb_cluster.standard_sql.engine.meanings.times import with_fixed_now
+from iotdb_cluster.standard_sql.engine.pushdown.expressions import is_constant
+from iotdb_cluster.standard_sql.engine.templates import to_sql
 from tests.standard_sql.engine.rig import at, read
 
 
@@ -51,6 +57,20 @@ def test_a_repeated_query_follows_the_time_zone(pumps):
 
 def test_results_are_not_kept(pumps):
     assert pumps.rows("SELECT random()") != pumps.rows("SELECT random()")
+
+
+def test_no_function_of_the_clock_or_of_randomness_is_kept_as_a_constant():
+    """sqlglot also translates the functions of other databases, such as `utc_timestamp()`."""
+    constants = {}
+    for name in exp.FUNCTION_BY_NAME:
+        for arguments in ("", "1", "1, 2", "1, 2, 3"):
+            with suppress(Exception):  # Most functions have no translation for such arguments.
+                (item,) = with_fixed_now(parse(f"SELECT {name}({arguments})").tree.copy(), at("2024-01-02")).expressions
+                if is_constant(item):
+                    constants[f"{name}({arguments})"] = to_sql(item.unalias())
+    changing = re.compile(r"CURRENT_(DATE|TIME(?!ZONE))|LOCALTIME|\b(NOW|TODAY|RANDOM|UUID|AGE)\(", re.IGNORECASE)
+    assert "ABS(1)" in constants
+    assert [] == [call for call, sql in constants.items() if changing.search(sql)]
 
 
 @pytest.mark.parametrize(("first", "second"), [("'a'", "'A'"), ("$$a$$", "$$A$$"), ("1", "'1'"), ("3 - 1", "1 - 3")])

@@ -11,17 +11,18 @@ _PURE_FUNCTIONS = frozenset(
 )
 """Of the functions that sqlglot does not know, these are scalar, and give the same result for the same arguments."""
 
-_CHANGING = (
-    exp.Rand,
-    exp.Randn,
-    exp.Randstr,
-    exp.Normal,
-    exp.Uniform,
-    exp.Uuid,
+_RANDOM = (exp.Rand, exp.Randn, exp.Randstr, exp.Normal, exp.Uniform, exp.Uuid, exp.TableSample)
+_OF_THE_CLOCK = (
+    exp.CurrentDatetime,
     exp.CurrentTime,
+    exp.CurrentTimestampLTZ,
     exp.Localtime,
-    exp.TableSample,
+    exp.UtcDate,
+    exp.UtcTime,
+    exp.UtcTimestamp,
 )
+"""Unlike `now()`, these stay in the tree. They must not count as constants, whose values a connection keeps."""
+_CHANGING = (*_RANDOM, *_OF_THE_CLOCK)
 _OF_MANY_ROWS = (exp.Query, exp.UDTF, exp.GenerateSeries, exp.Explode, exp.List)
 """`list(x)` is an aggregate in DuckDB, but not for sqlglot."""
 _OF_UNNAMED_COLUMNS = (exp.Columns, exp.PositionalColumn, exp.Lambda)

@@ -23,8 +23,7 @@ class CompleteScan:
     def __init__(self, scan: Scan, reader: NodeReader) -> None:
         self._scan = scan
         self._reader = reader
-        devices = scan.selection.table.devices
-        self._database, self._version = reader.listed_version(devices[0].path) if devices else ("", 0)
+        self._database, self._version = scan.selection.table.database
 
     def batches(self) -> Iterator[pa.RecordBatch]:
         next_check_s = 0.0
