@@ -3,8 +3,8 @@
 from collections import Counter
 from contextlib import nullcontext
 from dataclasses import replace
-from itertools import islice
-from unittest.mock import patch
+from itertools import islice, product
+from unittest.mock import Mock, patch
 
 import pytest
 from hypothesis import example, given
@@ -19,7 +19,7 @@ from iotdb_cluster.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.hash_order import in_hash_order, tree_order
 from iotdb_cluster.types.paths import nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
-from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
 from tests.counting import calls_in
 
 DATABASE = "root.a"
@@ -118,6 +118,47 @@ def test_similar_devices_are_listed_together_in_the_same_order(steps, pattern):
             assert one_by_one == list(rows(tree, in_runs))
             assert [row.path for run in one_by_one for row in run.single_series()] == joined_paths(tree, listing)
             assert sum(map(CURRENT.matcher(pattern), series)) == total(rows(tree, replace(listing, summed_level=0)))
+
+
+def line_of(count):
+    return tree_after((True, f"{DATABASE}.d{number}.{name}") for number in range(count) for name in "st")[0]
+
+
+NEW_SERIES = (Measurement("u", DataType.INT32),)
+CHANGES = {
+    "a new device": lambda tree, device: tree.add_series(DATABASE, f"{device}x", NEW_SERIES),
+    "an older device": lambda tree, device: tree.add_series(DATABASE, f"{device}x", NEW_SERIES, first=0),
+    "a new series": lambda tree, device: tree.add_series(DATABASE, device, NEW_SERIES),
+    "a device below": lambda tree, device: tree.add_series(DATABASE, f"{device}.inner", NEW_SERIES),
+    "an alias": lambda tree, device: tree.change_properties(f"{device}.s", ((ALIAS, "u"),)),
+    "a wider type": lambda tree, device: tree.replace_series(device, Measurement("s", DataType.DOUBLE)),
+    "a deleted series": lambda tree, device: tree.remove_series([(tree.devices[device], ["s"])]),
+    "a deleted device": lambda tree, device: tree.remove_series([(tree.devices[device], ["s", "t"])]),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_listing_sees_each_change_since_an_earlier_one(change, monkeypatch):
+    monkeypatch.setattr(listings, "_CHILDREN_AT_ONCE", 4)
+    for number, pattern, by_path in product((0, 11, 12), ("root.**", "root.a.d1*.s"), (False, True)):
+        listed_before, never_listed = line_of(13), line_of(13)
+        assert 26 == len(joined_paths(listed_before, Listing("root.**", False, Kind.SERIES)))
+        for tree in (listed_before, never_listed):
+            CHANGES[change](tree, f"{DATABASE}.d{number}")
+        listing = Listing(pattern, False, Kind.SERIES, by_path=by_path, in_runs=True)
+        assert list(rows(never_listed, listing)) == list(rows(listed_before, listing))
+
+
+def test_a_listing_after_a_new_device_does_not_visit_the_old_ones(monkeypatch):
+    monkeypatch.setattr(listings, "_CHILDREN_AT_ONCE", 4)
+    tree = line_of(12)
+    listing = Listing("root.**", False, Kind.SERIES)
+    before = joined_paths(tree, listing)
+    for name in "st":
+        tree.add_series(DATABASE, f"{DATABASE}.new", (Measurement(name, DataType.INT32),))
+    tree.devices = Mock(wraps=tree.devices)
+    assert [*before, f"{DATABASE}.new.s", f"{DATABASE}.new.t"] == joined_paths(tree, listing)
+    assert [(DATABASE,), (f"{DATABASE}.new",)] == [call.args for call in tree.devices.get.call_args_list]
 
 
 @pytest.mark.parametrize("in_creation_order", [False, True])

@@ -1,5 +1,6 @@
 """Aggregates whole classes of devices by one scan. A series of the plan stands for all those of its class."""
 
+from array import array
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, product
 from math import prod
@@ -117,7 +118,7 @@ class ClassAggregator:
         self._finder = finder
         self._condition = scanned
         self._devices: list[str] = []
-        self._groups: list[int] = []
+        self._groups = array("q")
         self._series: dict[int, _ClassSeries] = {}
         groups_of: dict[str, range] = {}
         for position, functions in plan.wanted.items():
@@ -127,7 +128,7 @@ class ClassAggregator:
                 first = self._groups[-1] + 1 if self._groups else 0
                 groups_of[sample] = range(first, first + (len(own) if keeps_apart else 1))
                 self._devices += own
-                self._groups += groups_of[sample] if keeps_apart else [first] * len(own)
+                self._groups += array("q", groups_of[sample]) * (1 if keeps_apart else len(own))
             key = measurement, plan.series[position].data_type
             self._series[position] = _ClassSeries(key, functions, groups_of[sample])
 

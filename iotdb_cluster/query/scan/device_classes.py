@@ -36,6 +36,8 @@ class ClassCriteria(NamedTuple):
     """ORDER BY DEVICE DESC, which also changes the order of the columns."""
     grants: frozenset[str] | None = None
     """The paths at and below which the user may read. None stands for all."""
+    ignores_series: bool = False
+    """SHOW DEVICES treats devices alike, whatever series they have."""
 
 
 class DeviceClasses:
@@ -65,11 +67,13 @@ class DeviceClasses:
             orders_devices = is_merged and bool(_numbered([*traits, *_kinds(matches, devices)], len(devices)).any())
             matches = {name: each.in_tree_order(orders_devices=orders_devices) for name, each in matches.items()}
         self.matches = matches
-        self.class_of = _numbered([*traits, *_kinds(matches, devices)], len(devices))
+        kinds = [] if criteria.ignores_series else _kinds(matches, devices)
+        self.class_of = _numbered([*traits, *kinds], len(devices))
         """For each device, the position of its sample in `samples`."""
         self.samples = [devices[at] for at in np.unique(self.class_of, return_index=True)[1].tolist()]
         are_all_alike = len(self.samples) == 1 and all(len(each.runs) <= 1 for each in matches.values())
-        if (is_merged or rules.in_creation_order) and not are_all_alike:
+        are_samples_first = are_all_alike or all(each.devices == devices for each in matches.values())
+        if (is_merged or rules.in_creation_order) and not (are_samples_first or criteria.ignores_series):
             self._add_first_matches()
 
     def _add_first_matches(self) -> None:
@@ -103,7 +107,7 @@ class DeviceClasses:
 def _kinds(matches: Mapping[str, DeviceMatches], devices: Sequence[str]) -> list[Sequence[Hashable]]:
     """For each pattern that tells devices apart, the kind of each device."""
     differing = [each for each in matches.values() if len(each.runs) > 1 or len(each.devices) < len(devices)]
-    return [list(map(each.kinds().get, devices)) for each in differing]
+    return [each.run_of if each.devices == devices else list(map(each.kinds().get, devices)) for each in differing]
 
 
 def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: TagKeys) -> list[Sequence[Hashable]]:
@@ -134,7 +138,7 @@ def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:
     differing = [each for each in traits if each and each.count(each[0]) < len(each)]
     if not differing:
         return np.zeros(count, np.int64)
-    keys = list(zip(*differing, strict=True))
+    keys = differing[0] if len(differing) == 1 else list(zip(*differing, strict=True))
     numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}
     return np.fromiter(map(numbers.__getitem__, keys), np.int64, count)
 

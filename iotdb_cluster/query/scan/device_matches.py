@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from functools import cache, partial
 from itertools import compress, count, repeat
 
+import numpy as np
+
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.query.scan.devices import DeviceCursor
 from iotdb_cluster.query.scan.listings import ListingReader
@@ -36,6 +38,8 @@ class DeviceMatches:
 
     @property
     def series_count(self) -> int:
+        if len(self.runs) == 1:
+            return len(self.devices) * len(self.runs[0])
         return sum(map([len(run) for run in self.runs].__getitem__, self.run_of))
 
     def kinds(self) -> Mapping[str, Hashable]:
@@ -132,7 +136,7 @@ def _matches_of(kept_tags: Container[str], rows: Iterable[Listed]) -> DeviceMatc
 
 async def devices_with_rows(finder: RouteFinder, devices: Sequence[str], first: int, last: int) -> set[str]:
     """Those of some distinct devices that have a point from the time `first` to `last`. It needs format 7."""
-    each_alone = Aggregation(range(len(devices)), partials=())
+    each_alone = Aggregation(np.arange(len(devices)).data, partials=())
     cursor = DeviceCursor(finder, DeviceScan(devices, None, first, last, RowChoice.ALL, aggregation=each_alone))
     found: set[str] = set()
     while cursor.has_more:

@@ -12,7 +12,7 @@ from iotdb_cluster.columns.blocks import ENDS
 from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
-from iotdb_cluster.timeseries.read.page_reader import PageLimits
+from iotdb_cluster.timeseries.read.page_reader import PageLimits, empty_page
 from iotdb_cluster.timeseries.store_reads import StoreReads
 from iotdb_cluster.types.devices import DeviceScan
 
@@ -43,7 +43,9 @@ def page_of_store(
     )
     if stored is None:
         return page_of(scan)
-    # The first device stays, because `resume` applies to it, and because a page has at least one.
+    if stored.isdisjoint(scan.devices):
+        return empty_page(device_count)
+    # The first device stays, because `resume` applies to it.
     stored.add(scan.devices[0])
     positions = list(compress(count(), map(stored.__contains__, scan.devices)))
     page = page_of(scan.of_devices(positions))

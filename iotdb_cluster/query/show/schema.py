@@ -245,7 +245,8 @@ class SchemaListing:
     async def _devices_between(self, first: int, last: int) -> list[Listed]:
         """The matching devices that have a point in a range of times, in the order of their listing."""
         finder, pattern = self._catalog.finder, f"{self._pattern}.*"
-        classes = await find_classes(finder, ClassCriteria((pattern,), _SEARCH_RULES[self._rules.matches_below]))
+        criteria = ClassCriteria((pattern,), _SEARCH_RULES[self._rules.matches_below], ignores_series=True)
+        classes = await find_classes(finder, criteria)
         active = classes.matches[pattern].of_devices(await devices_with_rows(finder, classes.devices, first, last))
         is_aligned = [any((ALIGNED, "true") in each.props for each in run) for run in active.runs]
         aligned = {device for device, run in zip(active.devices, active.run_of, strict=True) if is_aligned[run]}

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import cached_property, lru_cache, reduce
 from heapq import heappop, heappush
-from itertools import chain, groupby, islice, pairwise
+from itertools import chain, groupby, pairwise
 from math import inf
 from typing import NamedTuple
 
@@ -17,6 +17,7 @@ from iotdb_cluster.timeseries.schema.tree import (
     NO_MEASUREMENTS,
     Branch,
     SchemaTree,
+    SimilarLeaves,
     Template,
     measurement_of,
     schema_of,
@@ -162,15 +163,7 @@ class _Leaves(NamedTuple):
     """Devices without children that have the same template and matches."""
 
     matches: _Matches
-    created: Sequence[Sequence[int]]
-    """The positions of the series of each device in the order of creation."""
-
-    @property
-    def were_created_in_turn(self) -> bool:
-        """True if they were created one whole device after the other, with no other series in between."""
-        width, first = len(self.created[0]), self.created[0][0]
-        ends = range(first + width - 1, first + width * len(self.created), width)
-        return all(own[-1] == end and own[0] == end - width + 1 for own, end in zip(self.created, ends, strict=True))
+    devices: SimilarLeaves
 
 
 class _Walk:
@@ -216,10 +209,10 @@ class _Walk:
             yield from own
             yield from self._in_hash_order(node, matches, children)
 
-    def _one_after_the_other(self, node: _Node, children: Iterable[str]) -> Iterator[Listed]:
+    def _one_after_the_other(self, node: _Node, children: Sequence[str]) -> Iterator[Listed]:
         return chain.from_iterable(rows for _, rows in self._sources(node, children, are_merged=False))
 
-    def _sources(self, node: _Node, children: Iterable[str], *, are_merged: bool) -> Iterator[_Source]:
+    def _sources(self, node: _Node, children: Sequence[str], *, are_merged: bool) -> Iterator[_Source]:
         """The rows of some children, in their order. `are_merged`: the caller sorts them by creation.
 
         Most children are devices without children of their own. If each needs only a run or a sum, then consecutive
@@ -243,26 +236,45 @@ class _Walk:
                 rows = self._runs_of(paths, leaves, are_merged=are_merged)
                 yield first, iter(sorted(rows) if are_merged else rows)
 
-    def _similar(self, node: _Node, children: Iterable[str]) -> Iterator[tuple[list[str], _Leaves | None]]:
+    def _similar(self, node: _Node, children: Sequence[str]) -> Iterator[tuple[Sequence[str], _Leaves | None]]:
         """Divide children into consecutive leaves with the same matches, and others, which come with None."""
-        left, devices, branches = iter(children), self._tree.devices, self._tree.branches
-        while some := list(islice(left, _CHILDREN_AT_ONCE)):
+        for begin in range(0, len(children), _CHILDREN_AT_ONCE):
+            some = children[begin : begin + _CHILDREN_AT_ONCE]
+            every_places = node.places.after_each(node.path, some)
+            # The last batch may still grow, and a pattern may tell the names of a batch apart.
+            may_be_kept = every_places.count(every_places[0]) == _CHILDREN_AT_ONCE
             with self._lock:
-                leaves = [None if child in branches else devices.get(child) for child in some]
-                templates = [leaf.template if leaf else None for leaf in leaves]
-                created = [leaf.created if leaf else () for leaf in leaves]
-            every_places, high = node.places.after_each(node.path, some), 0
+                kept = node.branch.kept_leaves(children, begin) if may_be_kept else None
+                if kept is None:
+                    templates, created = self._leaves_among(some)
+                    if may_be_kept and templates[0] and templates.count(templates[0]) == len(some):
+                        kept = SimilarLeaves(templates[0], created)
+                        node.branch.keep_leaves(children, begin, kept)
+            if kept is not None:
+                yield some, _Leaves(self._matches(kept.template, every_places[0]), kept)
+                continue
+            high = 0
             for (template, places), equal in groupby(zip(templates, every_places, strict=True)):
                 low, high = high, high + len(list(equal))
-                found = _Leaves(self._matches(template, places), created[low:high]) if template else None
-                yield some[low:high], found
+                leaves = None
+                if template is not None:
+                    leaves = _Leaves(self._matches(template, places), SimilarLeaves(template, created[low:high]))
+                yield some[low:high], leaves
+
+    def _leaves_among(self, children: Sequence[str]) -> tuple[list[Template | None], list[Sequence[int]]]:
+        """The template of each child, and the positions of its series. A child with children has neither."""
+        devices, branches = self._tree.devices, self._tree.branches
+        leaves = [None if child in branches else devices.get(child) for child in children]
+        return [leaf.template if leaf else None for leaf in leaves], [leaf.created if leaf else () for leaf in leaves]
 
     def _runs_of(self, paths: Sequence[str], leaves: _Leaves, *, are_merged: bool) -> list[Listed]:
         """The same series as `at` lists for each of these devices."""
-        listing, (matches, created) = self._listing, leaves
+        listing = self._listing
+        matches = leaves.matches
+        created = leaves.devices.created
         is_hashed = not (listing.by_path or listing.in_creation_order or len(created[0]) > HASH_ORDER_MAX)
-        keeps_order = (is_hashed and not are_merged) or leaves.were_created_in_turn
-        if listing.joins_devices and not listing.by_path and keeps_order:
+        may_join = listing.joins_devices and not listing.by_path
+        if may_join and ((is_hashed and not are_merged) or leaves.devices.were_created_in_turn):
             run = matches.in_hash_order if is_hashed else matches.in_creation_order
             step = max(1, _JOINED_SERIES // len(run))
             shares = [(created[low][0], paths[low : low + step]) for low in range(0, len(paths), step)]

@@ -197,10 +197,26 @@ class Device:
         return [wanted] if wanted in self.template.measurements else []
 
 
+@dataclass(frozen=True)
+class SimilarLeaves:
+    """Devices without children that have the same template."""
+
+    template: Template
+    created: Sequence[Sequence[int]]
+    """The positions of the series of each device in the order of creation."""
+
+    @cached_property
+    def were_created_in_turn(self) -> bool:
+        """True if they were created one whole device after the other, with no other series in between."""
+        width, first = len(self.created[0]), self.created[0][0]
+        ends = range(first + width - 1, first + width * len(self.created), width)
+        return all(own[-1] == end and own[0] == end - width + 1 for own, end in zip(self.created, ends, strict=True))
+
+
 class Branch:
     """A node of the tree with devices below it. Changed by one thread, under the store's lock."""
 
-    __slots__ = ("_oldest_first", "children", "devices", "series")
+    __slots__ = ("_kept_leaves", "_kept_until", "_oldest_first", "children", "devices", "series")
 
     def __init__(self) -> None:
         self.children: dict[str, int] = {}
@@ -208,12 +224,31 @@ class Branch:
         self.devices = self.series = 0
         """The devices on all levels below, and their series."""
         self._oldest_first: list[str] | None = []
+        self._kept_leaves: dict[int, SimilarLeaves] = {}
+        """What listings have found from some positions of `oldest_first` on. A new child leaves these valid."""
+        self._kept_until = 0
+        """No child with a greater number is among the kept leaves."""
 
     def oldest_first(self) -> Sequence[str]:
         """The children, sorted by their numbers. The result may grow while it is read."""
         if self._oldest_first is None:
             self._oldest_first = sorted(self.children, key=self.children.__getitem__)
         return self._oldest_first
+
+    def kept_leaves(self, children: Sequence[str], begin: int) -> SimilarLeaves | None:
+        """What `keep_leaves` has got for these children, unless one of them has changed since."""
+        return self._kept_leaves.get(begin) if children is self._oldest_first else None
+
+    def keep_leaves(self, children: Sequence[str], begin: int, leaves: SimilarLeaves) -> None:
+        """Note that the children from `begin` on are these leaves. Any thread may call this under the store's lock."""
+        if children is self._oldest_first:
+            last = children[begin + len(leaves.created) - 1]
+            self._kept_leaves[begin] = leaves
+            self._kept_until = max(self._kept_until, self.children[last])
+
+    def forget_leaves(self) -> None:
+        self._kept_leaves.clear()
+        self._kept_until = 0
 
     def add(self, child: str, created: int) -> None:
         """A series was created at or below a child."""
@@ -224,6 +259,9 @@ class Branch:
         elif known is None or created < known:
             self.children[child] = created
             self._oldest_first = None
+            self.forget_leaves()
+        elif known <= self._kept_until:
+            self.forget_leaves()
 
     def remove(self, child: str) -> None:
         del self.children[child]
@@ -469,7 +507,7 @@ class SchemaTree:
         device, name = split_series(path)
         here = self.devices[device]
         series = here.template.measurements[name]
-        here.replace(replace(series, props=keeping_widening(props, series.props)))
+        self._replace(here, replace(series, props=keeping_widening(props, series.props)))
         self._end_change()
 
     def replace_series(self, device: str, series: Measurement) -> None:
@@ -478,9 +516,13 @@ class SchemaTree:
         before = here.template.measurements[series.name]
         if before.data_type is not series.data_type:
             self.next_created += 1  # No series gets this number, but caches of types depend on `change_count`.
-        here.replace(series)
+        self._replace(here, series)
         self._note_widening(device, [before], [series])
         self._end_change()
+
+    def _replace(self, device: Device, series: Measurement) -> None:
+        device.replace(series)
+        self.branches[split_series(device.path)[0]].forget_leaves()
 
     def _note_widening(self, device: str, gone: Sequence[Measurement], new: Sequence[Measurement] = ()) -> None:
         """Only the changed series are visited, because thousands of one device may be widened one by one."""
@@ -562,6 +604,7 @@ class SchemaTree:
             branch = self.branches[parent]
             branch.devices -= is_gone
             branch.series -= series
+            branch.forget_leaves()
             if not self._has_node(child):
                 branch.remove(child)
             if not branch.children:
