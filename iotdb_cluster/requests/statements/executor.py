@@ -31,7 +31,7 @@ from iotdb_cluster.requests.sessions import Session, Sessions
 from iotdb_cluster.requests.statements.accounts import AccountStatements
 from iotdb_cluster.requests.statements.continuous_queries import show_continuous_queries, show_losses
 from iotdb_cluster.requests.statements.dialect_warnings import DialectComparison, dialect_warnings
-from iotdb_cluster.requests.statements.heavy_statements import HeavyStatements
+from iotdb_cluster.requests.statements.heavy_statements import HeavyStatements, value_count_of
 from iotdb_cluster.requests.statements.running_queries import RunningQueries
 from iotdb_cluster.requests.statements.updates import UpdateExecutor
 from iotdb_cluster.requests.writes import Writes
@@ -42,6 +42,9 @@ from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.types.time_zones import zone_of
 
 log = structlog.get_logger()
+
+PART_VALUES = 100_000
+"""A batch writes its INSERTs after so many values, because parsed values take 60 times the memory of their text."""
 
 _INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
 
@@ -262,11 +265,17 @@ class Statements:
         return change
 
     async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
-        """Run statements in order. Successive INSERTs are written together."""
+        """Run statements in order. Successive INSERTs are written together, in parts of about `PART_VALUES`."""
         self._heavy.before_parsing(texts, session.user)
         result = BatchResult([None] * len(texts), [])
         inserts: dict[int, sql.InsertRows] = {}
+        value_count = 0
         for number, text in enumerate(texts):
+            if value_count >= PART_VALUES:
+                await self._insert(inserts, result, session)
+                self._heavy.before_next_part(session.user)
+                value_count = 0
+            value_count += value_count_of(text)
             try:
                 statement = self._parsed(text, session)
                 if isinstance(statement, sql.InsertRows):
@@ -280,7 +289,7 @@ class Statements:
                 await change.carry_out(statement)
                 result.warnings.extend(f"statement {number}: {warning}" for warning in change.warnings)
             except RequestError as error:
-                result.outcomes[number] = error
+                result.outcomes[number] = _without_frames(error)
         await self._insert(inserts, result, session)
         refused = [error for text, error in zip(texts, result.outcomes, strict=True) if error and _INSERT.match(text)]
         if refused:
@@ -293,9 +302,23 @@ class Statements:
             return
         statements = list(inserts.values())
         result.warnings.extend(dialect_warnings(await DialectComparison(self._node, session).of_inserts(statements)))
-        for number, outcome in zip(inserts, await self.change(session).insert(statements), strict=True):
-            result.outcomes[number] = outcome
+        try:
+            outcomes = await self.change(session).insert(statements)
+        except RequestError as error:
+            # A client may repeat a batch that fails as a whole. That is only safe if no other statement has run.
+            if len(inserts) == len(result.outcomes):
+                raise
+            outcomes = [error] * len(inserts)
+        for number, outcome in zip(inserts, outcomes, strict=True):
+            result.outcomes[number] = outcome and _without_frames(outcome)
         inserts.clear()
+
+
+def _without_frames(error: RequestError) -> RequestError:
+    """Drop the tracebacks of an error. Their frames would keep all tokens and rows until the batch ends."""
+    error.__cause__ = None
+    error.__context__ = None
+    return error.with_traceback(None)
 
 
 def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:

@@ -18,6 +18,11 @@ REMEMBERED_CPU_S = 0.1
 REMEMBERED_MAX_COUNT = 1_000
 
 
+def value_count_of(text: str) -> int:
+    """Estimate what a statement costs to parse, as a number of values."""
+    return text.count(",") + VALUES_PER_STATEMENT
+
+
 class HeavyStatements:
     """Thread-safe. Its methods raise `Overloaded`."""
 
@@ -27,9 +32,14 @@ class HeavyStatements:
 
     def before_parsing(self, texts: Sequence[str], user: str) -> None:
         """Wait for a place if these statements take long to parse."""
-        value_count = sum(text.count(",") + VALUES_PER_STATEMENT for text in texts)
+        value_count = sum(map(value_count_of, texts))
         if value_count > LIGHT_VALUES_MAX_COUNT and (ticket := self._admission.ticket):
             ticket.take_place(user)
+
+    def before_next_part(self, user: str) -> None:
+        """Wait for a place again, after a large batch has written a part. It can no longer be refused."""
+        if ticket := self._admission.ticket:
+            ticket.take_place(user, has_begun=True)
 
     @contextmanager
     def first_call(self, context: QueryContext, text: str, user: str) -> Iterator[None]:
