@@ -27,6 +27,10 @@ MINUTE_MS = 60_000
 PAUSE_MS = 10
 
 
+def new_session() -> Session:
+    return Session(1, Login("root", b"", ""), "Z", CURRENT)
+
+
 class MovingScene(Scene):
     """A few machines are kept in reserve; `add` starts one of them."""
 
@@ -94,15 +98,13 @@ class MovingScene(Scene):
     def now(self):
         return self.nodes[0].clock.wall_ns() // 1_000_000
 
-    def attempt(self, text, node):
+    def attempt(self, text, node, session=None):
         """The cells of a query, or the error of a statement."""
+        session = session or new_session()
 
         async def work():
             parts = node.node.parts()
-            statements, session = (
-                Statements(parts.node, parts.writes, Mock()),
-                Session(1, Login("root", b"", ""), "Z", CURRENT),
-            )
+            statements = Statements(parts.node, parts.writes, Mock())
             statement = statements.parsed(text, session)
             if not statement.is_query:
                 return await statements.change(session).carry_out(statement)
