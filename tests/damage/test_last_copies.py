@@ -11,7 +11,7 @@ from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.damage.history import points_of
 from tests.nodes.rig import new_nodes, running, wait_for
-from tests.pipe.rig import SOURCE, TARGET, Command, pipe_line, site
+from tests.pipe.rig import SOURCE, TARGET, Command, pipe_line, sending, site
 
 pytestmark = pytest.mark.slow
 
@@ -124,3 +124,20 @@ def test_a_pipe_neither_replaces_nor_removes_the_lost_points_at_its_centre(tmp_p
         write(edge, "(3, 40.5)")
         Command(tmp_path, line).ends_with(1)
         assert before | {("d.s", 1): 10.5, ("d.s", 3): 40.5} == centre.content()
+
+
+@pytest.mark.process
+def test_a_running_sender_goes_on_and_its_centre_gives_the_lost_points_back(server, tmp_path):
+    server.sql(f"CREATE DATABASE {SOURCE} WITH DATA_REGION_GROUP_NUM=3")
+    fill(server)
+    with (
+        site(tmp_path / "centre", TARGET) as centre,
+        sending(tmp_path, pipe_line(server.address, centre.nodes, "--every 200ms --deletes")),
+    ):
+        wait_for(lambda: len(POINTS) == len(centre.content()), "the history is sent")
+        lose_newest_file(server.node)
+        write(server, "(1, 1.5), (3, 4.5)")
+        wait_for(lambda: ("d.s", 3) in centre.content(), "the pipe goes on")
+        Server(centre.addresses[0]).run("backup", "of-centre")
+        server.run("restore", "of-centre", "--database", TARGET, "--as", SOURCE, "--merge", "--overwrite")
+    assert POINTS | {(SERIES, 3): 4.5} == points_of(server)
