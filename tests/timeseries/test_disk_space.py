@@ -250,6 +250,14 @@ def test_a_rewrite_that_runs_out_of_room_changes_nothing_and_waits_for_more(devi
     assert reclaims(devices, ROOMY)
 
 
+def test_a_rewrite_that_outgrows_its_old_file_is_not_tried_for_ever(devices):
+    devices.write(DeletePlan(9, "root.sg.e"))
+    devices.flush()
+    tight = ROOMY._replace(most_bytes=devices.store.space.file_bytes + 100)
+    assert [True, True, False] == [reclaims(devices, tight, room=lambda: 100) for _ in range(3)]
+    assert [Wait.ROOM] == waits(devices, tight)
+
+
 def test_files_that_a_reader_holds_are_reported(devices):
     size = devices.store.space.file_bytes
     with devices.store_snapshot():

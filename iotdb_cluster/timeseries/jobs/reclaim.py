@@ -26,7 +26,8 @@ class Reclaimer:
     """Chooses single files, since these need the least room. Each one that is done makes room for a larger one."""
 
     def __init__(self) -> None:
-        self._underestimated: set[str] = set()
+        self._underestimated: dict[str, int] = {}
+        """For each file whose rewrite has stopped, the room that the next attempt waits for."""
 
     def choose(self, files: Iterable[Indexed], reclaim: Reclaim) -> Choice | None:
         """Of the files that fit, the one that frees most for each byte that is written."""
@@ -37,8 +38,13 @@ class Reclaimer:
         return Choice(file.database, ((file, index),), ((file.min_time, file.max_time),), 1)
 
     def note_stopped(self, choice: Choice) -> None:
-        """The new file did not fit. The estimate counts values, but the deleted ones may have taken few bytes."""
-        self._underestimated.update(file.directory_path for file, _ in choice.files)
+        """The new file did not fit. The estimate counts values, but the deleted ones may have taken few bytes.
+
+        With widened series, the new file may even be larger than the old one. So each further attempt needs more room.
+        """
+        for file, _ in choice.files:
+            tried_bytes = self._underestimated.get(file.directory_path, 0)
+            self._underestimated[file.directory_path] = max(file.size, 2 * tried_bytes)
 
     def waiting(self, files: Iterable[Indexed], reclaim: Reclaim) -> Iterator[WaitingSpace]:
         """For any thread."""
@@ -55,7 +61,7 @@ class Reclaimer:
 
     def _needed_bytes(self, source: Indexed) -> int:
         file, _ = source
-        return file.size if file.directory_path in self._underestimated else file.size - deleted_bytes(source)
+        return self._underestimated.get(file.directory_path, file.size - deleted_bytes(source))
 
 
 def deleted_bytes(source: Indexed) -> int:
