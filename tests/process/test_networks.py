@@ -99,6 +99,22 @@ def names_have_only_ipv6(site):
     check_all_ports(machines[0])
 
 
+def the_name_of_a_dead_node_is_deleted(site):
+    """Container platforms do that. The names also have capitals and a final dot, which resolvers ignore."""
+    *living, dead = machines = [Machine(site, number, f"DB{number}.Plant.test.") for number in (1, 2, 3, 4)]
+    site.records.update({machine.host.lower().rstrip("."): [machine.ip] for machine in machines})
+    site.init(machines, "--tls", http_port=0)
+    start_all(machines)
+    with collecting(living[0]):
+        for machine in machines:
+            machine.kill()
+        del site.records["db4.plant.test"]
+        start_all(living)
+        assert f"the look-up of {dead.host} has failed" in living[0].problems()["node_silent"]
+        living[0].run(f"remove {dead.host}:9003")
+        living[0].wait_for_problems()
+
+
 def nat_does_not_lead_a_machine_to_itself(site):
     machines = [Machine(site, number, f"10.88.0.{number}") for number in (1, 2, 3)]
     site.init(machines, "--tls", **EVERYWHERE)
@@ -194,6 +210,7 @@ def a_machine_moves_before_its_name_does(site):
         all_name_servers_are_dead,
         the_first_address_is_dead,
         names_have_only_ipv6,
+        the_name_of_a_dead_node_is_deleted,
         nat_does_not_lead_a_machine_to_itself,
         dhcp_changes_the_address_of_a_single_node,
         dhcp_changes_the_address_of_a_member,
