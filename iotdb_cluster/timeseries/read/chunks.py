@@ -9,11 +9,12 @@ from typing import Literal, NamedTuple, Protocol
 
 import numpy as np
 
-from iotdb_cluster.columns.blocks import ColumnKey
+from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.columns.frames import Column, Mask, ranges
 from iotdb_cluster.columns.runs import Positions, RunStatistics
 from iotdb_cluster.columns.sparse import SparseColumns
 from iotdb_cluster.columns.values import TIME, Times, Values, blank, native
+from iotdb_cluster.columns.widening import NONE_WIDENED, WidenedSeries
 from iotdb_cluster.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.timeseries.parquet.manifest import DataFile
@@ -165,23 +166,29 @@ class FileSource:
 class BlockSource:
     """A block in memory. It is its only chunk."""
 
-    def __init__(self, block: MemoryBlock) -> None:
-        self.block = block.rows
+    def __init__(self, block: MemoryBlock, widened: WidenedSeries = NONE_WIDENED) -> None:
+        self._stored = block.rows
+        self._widened = widened
         self.clean = block.clean
         self._index = block.index
         self.is_sorted = not self._index.unsorted
         self.min_time, self.max_time = self._index.min_time, self._index.max_time
 
     @cached_property
+    def block(self) -> DeviceRows:
+        """The rows in the present types of their series. Only a query that reads their values pays for that."""
+        return self._widened.convert(self._stored)
+
+    @cached_property
     def _times(self) -> Times:
-        return self.block.times.astype(TIME, copy=False)
+        return self._stored.times.astype(TIME, copy=False)
 
     def parts_of(self, devices: tuple[str, ...]) -> Positions:
-        own, wanted = _common(self.block.devices, devices)
+        own, wanted = _common(self._stored.devices, devices)
         parts = np.zeros((len(own), NO_PARTS.shape[1]), np.int64)
         parts[:, DEVICE] = wanted
-        parts[:, END] = self.block.ends[own]
-        parts[:, BEGIN] = parts[:, END] - self.block.counts[own]
+        parts[:, END] = self._stored.ends[own]
+        parts[:, BEGIN] = parts[:, END] - self._stored.counts[own]
         parts[:, NUMBER] = own
         parts[:, WHOLE] = 1
         parts[:, FIRST] = self._index.first[own]

@@ -12,7 +12,6 @@ from iotdb_cluster.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.columns.frames import Mask, ranges
 from iotdb_cluster.columns.runs import Positions
 from iotdb_cluster.columns.values import Times
-from iotdb_cluster.columns.widening import WidenedSeries
 from iotdb_cluster.timeseries.memory.deletions import Deletion, without_deleted
 from iotdb_cluster.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.timeseries.parquet.file_layout import select_devices
@@ -60,7 +59,7 @@ class DatabaseReader:
         self._access = access
         self._deletions = view.deletions
         self._files = list(file_sources(view, access))
-        self._blocks = [BlockSource(_block_of(each, view.widened)) for each in view.memory]
+        self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
         self._sources: list[Source] = [*self._files, *self._blocks]
         """The oldest comes first."""
         self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
@@ -320,10 +319,8 @@ def _are_in_order(sources: Sequence[Source]) -> bool:
     return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
 
 
-def _block_of(memory: MemoryBlock | WaitingRows, widened: WidenedSeries) -> MemoryBlock:
-    block = memory if isinstance(memory, MemoryBlock) else memory.as_block()
-    rows = widened.convert(block.rows)
-    return block if rows is block.rows else MemoryBlock(rows, block.clean)
+def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:
+    return memory if isinstance(memory, MemoryBlock) else memory.as_block()
 
 
 def _by_device(parts: Positions) -> tuple[Positions, Mask]:
