@@ -53,7 +53,7 @@ class Hunt:
 
     def line(self) -> str:
         """For people."""
-        said = "NOT FOUND" if self.fault is None else self.fault.splitlines()[-1][:90]
+        said = "NOT FOUND" if self.fault is None else self.fault.rstrip().rpartition("\n")[2][:90]
         if self.fault is not None and not self.is_found:
             said = f"THE MISTAKE NO LONGER FITS THE CODE: {said}"
         return f"{self.name:55} {self.seeds:4} of {self.budget:5} seeds {self.seconds:6.1f} s  {said}"

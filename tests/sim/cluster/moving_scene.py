@@ -146,7 +146,7 @@ class MovingScene(Scene):
         """As in any scene; and nothing of a move is left anywhere, not even behind a cold restart."""
         super().check_everything()
         self.rest()
-        assert [] == self._violations
+        assert [] == self._violations, self._violations
 
     # -- what a test looks at ------------------------------------------------------------------------------------------
 

@@ -108,7 +108,7 @@ class Scene(World):
         self.serve()
         self.restart_cold()
         self.judge()
-        assert [] == self._violations
+        assert [] == self._violations, self._violations
 
     # -- what a test looks at ------------------------------------------------------------------------------------------
 
