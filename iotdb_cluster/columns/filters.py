@@ -234,8 +234,8 @@ def _compare_floats(op: CompareOp, values: Values, constant: Any) -> Mask:
                 return ~is_nan
             case _:
                 return np.full(len(values), op is CompareOp.LTEQ, dtype=np.bool_)
-    # A numpy scalar keeps its width: a Python float would be narrowed to the width of float32 values.
-    found: Mask = _OPERATORS[op](values, np.float64(constant))
+    # An array keeps its width. Beside float32 values, a Python float is narrowed, and in NumPy 1 also np.float64.
+    found: Mask = _OPERATORS[op](values, np.array([constant], np.float64))
     if op in (CompareOp.GT, CompareOp.GTEQ):
         found |= np.isnan(values)
     return found

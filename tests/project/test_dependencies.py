@@ -106,6 +106,13 @@ with iotdb_cluster.Session("127.0.0.1:{client_port}") as session:
     print(session.query("SELECT v, t FROM root.frames.d").to_pandas()["root.frames.d.v"].sum())
 """
 
+# The FLOAT that is nearest to 0.1 is above it. NumPy 1 and 2 have different rules for mixed widths.
+MIXED_WIDTHS = """
+import numpy
+from iotdb_cluster.columns.filters import CompareOp, DataType, compare
+print(compare(CompareOp.GT, numpy.array([0.1], "float32"), DataType.FLOAT, 0.1).tolist())
+"""
+
 
 @pytest.mark.process
 @pytest.mark.long
@@ -116,6 +123,7 @@ def test_data_goes_in_is_stored_and_comes_out(versions, tmp_path):
     pins.write_text("".join(f"{each.name}=={lower_bound(each)}\n" for each in REQUIREMENTS if versions == "lowest"))
     wheel = build_wheel(tmp_path)
     user = Installation(install(tmp_path / "venv", "-c", pins, wheel), tmp_path)
+    assert "[True]\n" == user.script(MIXED_WIDTHS)
     rows = "".join(f"2024-01-01 00:00:{second:02},{second}.5,t{second}\n" for second in range(60))
     (tmp_path / "in.csv").write_text(f"time,v,t\n{rows}")
 
