@@ -214,25 +214,28 @@ test-searches: $(VENV)/.has-test
 test-shuffled: $(VENV)/.has-test
 	$(PYTEST) -m "not process and not long" --hypothesis-profile=search $(SEEDED) $(PARALLEL)
 
+BENCH := $(BIN)/python -m bench --page --runs 2
+
 bench: $(VENV)/.has-test
-	$(BIN)/python -m bench failover --page
+	$(BENCH) failover overload
 
 bench-queries: $(VENV)/.has-test
-	$(BIN)/python -m bench queries standard fleet polled --beside release:5 --page
-	$(BIN)/python -m bench halls --beside release:5 --page
+	$(BENCH) small standard polled halls churn ttl
+	$(BENCH) weighted --beside duckdb
 
 bench-history: $(VENV)/.has-test
-	$(BIN)/python -m bench walk dense sparse series databases --beside release:5 --page
-	$(BIN)/python -m bench history --beside release:5 --beside duckdb --page
+	$(BENCH) walk dense series databases late
+	$(BENCH) history --beside duckdb
 
 bench-moves: $(VENV)/.has-test
-	$(BIN)/python -m bench moves spread --page
-	$(BIN)/python -m bench scaling --beside release:5 --page
+	$(BENCH) moves spread scaling
+	$(BENCH) pipe --scale 0.5 --seconds 1
 
 bench-peers: $(VENV)/.has-peers
-	$(BIN)/python -m bench lines --nodes 1 --beside release:5 --beside influxdb --beside questdb --seconds 2 --page
-	$(BIN)/python -m bench costs --beside release:5 --beside release:4 --page
-	$(BIN)/python -m bench rows --beside release:5 --beside etcd --seconds 1.5 --page
+	$(BENCH) lines --nodes 1 --beside influxdb --beside questdb --seconds 2
+	$(BENCH) everyday --beside questdb
+	$(BENCH) rows --beside etcd --seconds 1.5
+	$(BENCH) mqtt
 
 clean:
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
