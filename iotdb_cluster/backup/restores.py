@@ -9,15 +9,18 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import accumulate
 
+import numpy as np
+
 from iotdb_cluster.backup.archive import Archive, BackupGeneration, number_of
 from iotdb_cluster.backup.parts import Part, expired_times
 from iotdb_cluster.backup.progress import Progress
 from iotdb_cluster.backup.saved_rows import block_calls, renamed_path, runs_in, saved_rows, series_calls
 from iotdb_cluster.backup.sources import Calls, state_of
-from iotdb_cluster.controllers.retention.expiry import expiry_in, expiry_of
+from iotdb_cluster.controllers.retention.expiry import expired_until, expiry_in, expiry_of
 from iotdb_cluster.controllers.retention.query_reports import error_of, is_stopped
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
+from iotdb_cluster.metagroup.continuous_queries import latest_expiry
 from iotdb_cluster.metagroup.continuous_query_steps import RulesAdded
 from iotdb_cluster.metagroup.state import MetaState
 from iotdb_cluster.metagroup.tag_keys import TagKeys
@@ -28,7 +31,7 @@ from iotdb_cluster.types.paths import check_database, is_prefix, nodes_of, serie
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.ttl_rules import rule_for
+from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,18 +86,39 @@ class Restorer:
                     f"deletes the device, too. Nothing was restored: choose another name with --as, or keep {path}"
                 )
 
-    def would_expire(self, path: str, now_ms: int) -> bool:
+    def would_expire(self, path: str, now_ms: int, *, with_ttl: bool) -> bool:
         """True if a time to live of the backup or of the cluster may delete points of a database at once."""
+        expiry = self._expiry_after_restore(path, now_ms, with_ttl=with_ttl)
+        latest = max(expiry.values())
+        if latest == LEAST_TIME:
+            return False
+        for rows in saved_rows(self.archive, self.generation.databases[path], (LEAST_TIME, latest)):
+            devices = [renamed_path(path, self.targets[path], device) for device in rows.devices]
+            until = np.array([expired_for(device, expiry) for device in devices]).repeat(rows.counts)
+            if ((rows.times <= until) & (until != LEAST_TIME)).any():
+                return True
+        return False
+
+    def _expiry_after_restore(self, path: str, now_ms: int, *, with_ttl: bool) -> dict[str, int]:
+        """The last time that may expire, by device or pattern of the target."""
+        target = self.targets[path]
+        renamed = partial(renamed_path, path, target)
         saved = self.generation.state
         live = state_of(self.calls)
         # The clocks of the nodes decide, and a new cluster has nothing to check them against.
         cluster_ms = now_ms if live.time_base is None else live.time_base.clock_ms
         now_ns = max(now_ms, cluster_ms) * 1_000_000
-        until = max(expiry_in(path, expiry_of(saved, now_ns)).values())
-        if path not in dict(saved.ttls.entries):
-            until = max(until, *expiry_in(self.targets[path], expiry_of(live, now_ns)).values())
-        parts = self.generation.databases[path]
-        return until != LEAST_TIME and any(True for _ in saved_rows(self.archive, parts, (LEAST_TIME, until)))
+
+        own = {renamed(rule): ttl_ms for rule, ttl_ms in saved.ttls.entries if is_prefix(path, rule)}
+        ttls = live.ttls.with_missing(own.items()) if with_ttl else live.ttls.with_rule(target, FOR_EVER)
+        rules = ttls.by_rule([target])
+        times = {rule: expired_until(now_ns, ttl_ms, live.precision) for rule, ttl_ms in rules.items()}
+        expiry = expiry_in(target, times)
+        if not with_ttl:
+            return expiry
+        # The rules of the backup that lie above the database may be restored, too.
+        in_backup = expiry_in(path, expiry_of(saved, now_ns))
+        return latest_expiry(expiry, {renamed(rule): time for rule, time in in_backup.items()})
 
     def restore(self, path: str, *, with_ttl: bool) -> int:
         """Restore one database, which becomes visible at the end. Returns the number of its points."""

@@ -207,8 +207,8 @@ def restore(
             return
         restorer = Restorer(calls, archive, generation, targets, bar, uuid4().hex)
         to_do = restorer.check()
-        if not (with_ttl or without_ttl):
-            _check_expiry(restorer, to_do)
+        if not with_ttl:
+            _check_expiry(restorer, to_do, with_ttl=not without_ttl)
         bar.say(f"restoring generation {described(generation)}")
         with hold.until_finished():
             _restore(restorer, to_do, bar, with_ttl=not without_ttl, is_whole_backup=not (databases or as_))
@@ -259,13 +259,20 @@ def _span_of(start: str, end: str, time_zone: str | None, precision: Precision) 
     return LEAST_TIME if first is None else first, GREATEST_TIME if last is None else last
 
 
-def _check_expiry(restorer: Restorer, paths: Sequence[str]) -> None:
+def _check_expiry(restorer: Restorer, paths: Sequence[str], *, with_ttl: bool) -> None:
     now_ms = time_ns() // 1_000_000
-    if expiring := [path for path in paths if restorer.would_expire(path, now_ms)]:
+    expiring = [path for path in paths if restorer.would_expire(path, now_ms, with_ttl=with_ttl)]
+    if expiring and with_ttl:
         raise CommandRefused(
             f"the time to live of {', '.join(expiring)} would delete restored points at once, so nothing was "
             "restored. --without-ttl keeps all points, and --with-ttl lets them expire. If they should not be "
             "that old, check the clocks of the nodes and of this machine"
+        )
+    if expiring:
+        targets = ", ".join(restorer.targets[path] for path in expiring)
+        raise CommandRefused(
+            f"this cluster has a time to live for a path in {targets} that would delete restored points at once, "
+            "so nothing was restored. SHOW ALL TTL lists it: remove it with UNSET TTL, or choose another name with --as"
         )
 
 

@@ -280,6 +280,26 @@ def test_a_time_to_live_of_the_cluster_deletes_no_restored_points_unasked(server
     assert [(1, 8)] == other.sql("SELECT s FROM root.raw.d")
 
 
+def test_each_restored_device_is_judged_by_its_own_time_to_live(server, other, dest):
+    server.sql("INSERT INTO root.raw.kept(time, s) VALUES (1, 8)", "INSERT INTO root.raw.d(time, s) VALUES (now(), 9)")
+    server.sql("SET TTL TO root.raw.kept INF", "SET TTL TO root.raw.d 1d")
+    server.run("backup", dest)
+    other.sql("SET TTL TO root.** 30d")
+    other.run("restore", dest, "--database", "root.raw", "--as", "root.old")
+    assert [(1, 8)] == other.sql("SELECT s FROM root.old.kept")
+
+
+@pytest.mark.parametrize("flags", [(), ("--without-ttl",)])
+def test_a_time_to_live_that_waits_inside_the_target_deletes_no_restored_points(server, other, dest, flags):
+    server.sql("INSERT INTO root.raw.hall.d(time, s) VALUES (1, 8)", "SET TTL TO root.raw INF")
+    server.run("backup", dest)
+    other.sql("SET TTL TO root.raw.hall.** 30d")
+    assert "would delete restored points" in other.refusal("restore", dest, *flags)
+    other.sql("UNSET TTL TO root.raw.hall.**")
+    other.run("restore", dest, *flags)
+    assert [(1, 8)] == other.sql("SELECT s FROM root.raw.hall.d")
+
+
 def test_only_the_administrator_may_copy_or_restore(server, dest, tmp_path):
     server.sql("CREATE USER anna 'first-word'", "GRANT READ, WRITE ON root.** TO USER anna")
     server.run("backup", dest)

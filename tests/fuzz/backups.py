@@ -133,7 +133,7 @@ def read(directory):
         restorer = Restorer(calls, archive, generation, {path: f"{path}2" for path in generation.databases}, Mock(), "")
         for path in restorer.check():
             chosen_series(generation, path, [])
-            restorer.would_expire(path, 0)
+            restorer.would_expire(path, 0, with_ttl=True)
             restorer.restore(path, with_ttl=True)
         restorer.restore_accounts()
         restorer.restore_rules(with_ttl=True)

@@ -98,7 +98,7 @@ def test_a_ttl_with_exceptions_and_a_restore(nodes, tmp_path):
         server = Server(nodes[1].client_address)
         server.run("backup", tmp_path / "backup")
         database.execute("DROP DATABASE $")
-        server.run("restore", tmp_path / "backup", "--database", "root.aging", "--without-ttl")
+        server.run("restore", tmp_path / "backup", "--database", "root.aging")
         check(database, rows, visible)
 
 
