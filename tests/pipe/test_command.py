@@ -10,6 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 from iotdb_cluster.cli.main import app
+from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.metagroup import introductions
 from iotdb_cluster.metagroup.pipe import PipeOptions
@@ -171,8 +172,8 @@ class TestOnNodes:
             assert 204 == http.post("/write", lines.encode(), db="plant", precision="ms").status
         run(edge, centre, "--once", 0)
 
-        def tables(session, schema):
-            with closing(Engine(session)) as engine:
+        def tables(side, schema):
+            with InternalSession(side.addresses, dialect="current") as session, closing(Engine(session)) as engine:
                 found = {}
                 for name in engine.tables(schema).keys() - {"all_devices"}:  # That one has whole paths.
                     result = engine.execute(parse(f'SELECT * FROM {schema}."{name}" ORDER BY time'))
