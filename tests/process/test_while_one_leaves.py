@@ -21,7 +21,10 @@ def test_a_write_to_a_leaving_node_is_forwarded_or_answered_704_when_that_is_imp
     leaving, *others = cluster.nodes
     gone = report_of(leaving).node.identifier
     moving = next(name for name, source, _ in moving_groups(cluster, without=gone) if source == gone)
-    elsewhere = next(name for name, source, _ in moving_groups(cluster) if leader_of(cluster, source) in others)
+    # Another node may lead the group of the leaving node at first, but then hands it over.
+    elsewhere = next(
+        name for name, source, _ in moving_groups(cluster) if source != gone and leader_of(cluster, source) in others
+    )
     written(cluster, {**random_points([moving], POINTS), elsewhere: [1.5]})
     asked = run_command("remove", address(leaving), "--meta", address(others[0]), "--no-wait")
     assert 3 == asked.returncode, asked.stdout + asked.stderr
