@@ -19,6 +19,8 @@ STORED_NAMES = {
 }
 """How later releases print the names of format 1."""
 
+_PAGE_ROWS = 500
+
 _LAG = 10
 """This column of SHOW PIPES DETAILS depends on the time."""
 
@@ -76,14 +78,24 @@ def _logged_in(call, user, password, configuration=None):
 
 
 def _answer(call, session, statement):
-    request = structs.TSExecuteStatementReq(sessionId=session, statement=statement, fetchSize=10_000, statementId=1)
+    request = structs.TSExecuteStatementReq(sessionId=session, statement=statement, fetchSize=_PAGE_ROWS, statementId=1)
     return call("executeStatement", request)
 
 
 def _table(call, session, statement):
     answer = _answer(call, session, statement)
     assert 200 == answer.status.statusType.code, (statement, answer.status)
-    return answer.columns, Decoded().rows(answer, None)["rows"]
+    decoded = Decoded()
+    rows = decoded.rows(answer, None)["rows"]
+    request = structs.TSFetchResultsReq(
+        sessionId=session, statement=statement, fetchSize=_PAGE_ROWS, queryId=answer.queryId, isAlign=True
+    )
+    while True:
+        page = call("fetchResults", request)
+        assert 200 == page.status.statusType.code, (statement, page.status)
+        if not page.hasResultSet:
+            return answer.columns, rows
+        rows += decoded.rows(page, answer.queryId)["rows"]
 
 
 def _listed(call, session, statement):
