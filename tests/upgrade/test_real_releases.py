@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import signal
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -337,11 +338,22 @@ def test_a_machine_that_lost_its_disk_hears_members_of_the_release_before(machin
     first.stop()
 
     # On loopback, it bootstraps at once unless it is told to listen.
-    for settings, said in (({"bootstrap_listen_ms": 10_000}, "is empty, but"), ({}, "bootstrapped a second cluster")):
-        shutil.rmtree(first.data)
-        first.start(THIS, [first], **settings)
-        assert 2 == first.process.wait(120)
-        assert said in first.log()
+    shutil.rmtree(first.data)
+    first.start(THIS, [first], bootstrap_listen_ms=10_000)
+    assert 2 == first.process.wait(120)
+    assert "is empty, but" in first.log()
+
+    # The others are paused, because a call that comes early enough would prevent the second cluster.
+    shutil.rmtree(first.data)
+    for machine in others:
+        machine.process.send_signal(signal.SIGSTOP)
+    first.start(THIS, [first])
+    wait_for(lambda: getattr(first.report(), "slots", ()), "it has bootstrapped")
+    for machine in others:
+        machine.process.send_signal(signal.SIGCONT)
+    assert 2 == first.process.wait(120)
+    assert "bootstrapped a second cluster" in first.log()
+
     done = command("replace", lost, "-c", first.directory)
     try:
         assert (0, True) == (done.returncode, done.stdout.endswith("\nremoved\n")), done
