@@ -13,10 +13,14 @@ import psycopg
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.standard_sql.node_address import NodeAddress
+from iotdb_cluster.standard_sql.protocol import server as server_module
 from iotdb_cluster.standard_sql.protocol.exits import Exit
 from iotdb_cluster.standard_sql.protocol.server import SqlServer
 from iotdb_cluster.types.sql_process import SPILL_DIRECTORY
 from tests.nodes.rig import IP, TIMEOUT_S, RunningNode
+
+# An idle server ends, and its node starts another one. Nobody would do that here, so these servers never end.
+server_module.IDLE_S = 0
 
 ENDLESS = "SELECT sum(n) FROM generate_series(1, 1000000000000) AS n"
 PRESS_ROWS = 500
