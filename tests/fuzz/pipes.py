@@ -42,6 +42,7 @@ def _applied(data):
     stored = read_all(Pipes.read, "pipes", after.encode())
     if notes := after.encode_notes():
         stored = read_all(stored.with_notes, "notes", notes)
+    stored = read_all(stored.with_known_losses, "lost files", after.encode_known_losses())
     assert after == stored
 
 
