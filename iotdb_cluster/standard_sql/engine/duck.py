@@ -151,7 +151,10 @@ class Duck:
 
     def has_spilled(self) -> bool:
         """True while a query has temporary files. Any thread may ask."""
-        return self._spill is not None and any(Path(self._spill.name).glob("*"))
+        if self._spill is None:
+            return False
+        # With its first temporary file, DuckDB marks the directory as its own. That mark stays after the query.
+        return any(not file.name.endswith("_owner") for file in Path(self._spill.name).glob("*"))
 
     def close(self) -> None:
         self._connection.close()

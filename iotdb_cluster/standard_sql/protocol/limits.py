@@ -126,12 +126,12 @@ class Watchdog:
                     "together: try again, or select less"
                 )
                 guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
-            if is_disk_low and guard.has_spilled():
+            if is_disk_low:
                 text = (
                     "the query needs temporary files, but the node has less than twice disk_reserve_mb "
                     f"({self.settings.disk_reserve_mb}) free: make room, or select less"
                 )
-                guard.stop(PgError(SqlState.DISK_FULL, text))
+                guard.stop_if_spilled(PgError(SqlState.DISK_FULL, text))
 
     def _check_memory(self, now_s: float) -> bool:
         used, limit = self._used_bytes(), self.settings.pg_memory_limit_mb * MIB
@@ -143,7 +143,7 @@ class Watchdog:
 
 
 class QueryGuard:
-    """Applies the limits to the work of one connection. Other threads may call `stop` and `check`."""
+    """Applies the limits to the work of one connection. Other threads may stop and check it."""
 
     def __init__(
         self,
@@ -153,7 +153,7 @@ class QueryGuard:
         has_client_left: Callable[[], bool],
         has_spilled: Callable[[], bool],
     ) -> None:
-        self.has_spilled = has_spilled
+        self._has_spilled = has_spilled
         self._watchdog = watchdog
         self._user = user
         self._interrupt = interrupt
@@ -161,6 +161,7 @@ class QueryGuard:
         self._lock = threading.Lock()
         """Held during an interrupt, so that none arrives late and hits the next statement."""
         self._reason: PgError | None = None
+        self._statement_count = 0
         self._statement_ends_at_s = inf
         self._step_ends_at_s: float | None = None
         """None between steps."""
@@ -170,7 +171,9 @@ class QueryGuard:
 
     def begin_statement(self, timeout_ms: int) -> None:
         """Forget an earlier stop: a cancel request only concerns the statement that runs. 0 means no timeout."""
-        self._reason = None
+        with self._lock:
+            self._reason = None
+            self._statement_count += 1
         self._statement_ends_at_s = time.monotonic() + timeout_ms / 1000 if timeout_ms else inf
 
     @contextmanager
@@ -193,6 +196,14 @@ class QueryGuard:
     def stop(self, reason: PgError) -> None:
         """The running statement fails at the next check, or when its next step begins."""
         self._reason = self._reason or reason
+
+    def stop_if_spilled(self, reason: PgError) -> None:
+        """Stop the running statement if it has temporary files. One that begins during the look at them goes on."""
+        count_before = self._statement_count
+        has_spilled = self._has_spilled()
+        with self._lock:
+            if has_spilled and self._statement_count == count_before:
+                self.stop(reason)
 
     def check(self, now_s: float) -> None:
         with self._lock:

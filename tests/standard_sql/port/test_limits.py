@@ -86,7 +86,8 @@ def test_a_query_does_not_spill_onto_a_disk_that_the_node_needs(node, root):
         connection.execute("SELECT pg_sleep(0.2)")
         with pytest.raises(psycopg.errors.DiskFull, match="disk_reserve_mb"):
             connection.execute(sql)
-        assert (1,) == connection.execute("SELECT 1").fetchone()
+        # The next query lasts for several checks, but has no temporary files.
+        assert 1 == connection.execute("SELECT 1, pg_sleep(0.2)").fetchone()[0]
 
 
 def test_silent_clients_are_disconnected(node, root):
@@ -136,6 +137,19 @@ class Rig:
 def test_a_step_ends_after_query_timeout_ms():
     with pytest.raises(PgError, match=r"query_timeout_ms \(60000\)"):
         Rig().run_and_check(now_s=1e12)
+
+
+def test_the_temporary_files_of_a_statement_never_stop_the_next_one():
+    rig = Rig()
+
+    def has_spilled():
+        guard.begin_statement(0)  # The statement has ended while the watchdog looked at its files.
+        return True
+
+    guard = QueryGuard(rig.watchdog, "anna", lambda: rig.events.append("interrupt"), lambda: False, has_spilled)
+    with guard.step():
+        rig.watchdog.check(0)
+    assert [] == rig.events
 
 
 def test_a_query_waits_for_a_place_and_can_time_out_there():
