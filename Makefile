@@ -228,7 +228,8 @@ bench-history: $(VENV)/.has-test
 	$(BENCH) history --beside duckdb
 
 bench-moves: $(VENV)/.has-test
-	$(BENCH) moves spread scaling
+	$(BENCH) moves spread --nodes 3
+	$(BENCH) scaling --nodes 3 --nodes 6
 	$(BENCH) pipe --scale 0.5 --seconds 1
 
 bench-peers: $(VENV)/.has-peers
