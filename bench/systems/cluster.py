@@ -51,7 +51,6 @@ class Cluster(System):
         )
         self._running.callback(self.local.stop)
         self._start_nodes()
-        self.local.wait_until_ready()
         addresses = [(node.ip, node.client_port) for node in self.local.nodes]
         self.session, self.session_2020 = (
             self._running.enter_context(Session(addresses, timeout_ms=TIMEOUT_MS, time_zone="UTC", dialect=each))
@@ -59,7 +58,8 @@ class Cluster(System):
         )
 
     def _start_nodes(self) -> None:
-        self.local.start()
+        """Start the nodes, and wait until they are ready."""
+        self.local.start_on_free_ports()
 
     def stop(self) -> None:
         self._running.close()
@@ -176,4 +176,6 @@ class EarlierRelease(Cluster):
             # An earlier release refuses a setting that it does not know.
             file.write_text(re.sub(r"(?m)^pg_port: .*\n", "", file.read_text()))
         with chdir(self.source_directory), patch.dict(os.environ, PYTHONPATH=str(self.source_directory)):
+            # Not `start_on_free_ports`: it requires a `pg_port`, and would write that setting again.
             self.local.start()
+        self.local.wait_until_ready()

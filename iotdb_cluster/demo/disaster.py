@@ -40,7 +40,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
             raise CommandRefused(f"this command ended with exit status {status}")
 
     tell(f"Three nodes get the data of {SITES_OF_EACH_HALF} sites, and are backed up while they run.")
-    _start(cluster)
+    cluster.start_on_free_ports()
     _load(cluster, sites[:SITES_OF_EACH_HALF])
     run("backup", "nightly")
 
@@ -66,16 +66,11 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
 
     tell("A new cluster takes over.")
     _destroy(cluster, survivor)
-    _start(cluster)
+    cluster.start_on_free_ports()
     run("restore", "rescued")
     comparisons = compare_all(sites, cluster.nodes)
     tell_temperatures(comparisons, plot, console)
     return tell_verdict(comparisons, console)
-
-
-def _start(cluster: LocalCluster) -> None:
-    cluster.start()
-    cluster.wait_until_ready()
 
 
 def _load(cluster: LocalCluster, sites: list[Site]) -> None:

@@ -31,11 +31,11 @@ PAUSE_S = 0.4
 def grow_and_shrink(cluster: LocalCluster, data: Path, plot: Path, console: Console) -> bool:
     """Run the scene on a cluster that is not started yet; True if nothing is missing, doubled or different."""
     sites = load_sites(data, DATABASE)
-    early, late = Loader(sites[:FIRST_SITES], cluster.nodes), Loader(sites[FIRST_SITES:], cluster.nodes, PAUSE_S)
     line = TimeLine(console)
     with line.step(f"{len(cluster.nodes)} nodes are started"):
-        cluster.start()
-        cluster.wait_until_ready()
+        cluster.start_on_free_ports()
+    early = Loader(sites[:FIRST_SITES], cluster.nodes)
+    late = Loader(sites[FIRST_SITES:], cluster.nodes, PAUSE_S)
     writers = SteadyWriters(sites, cluster.nodes)
     with line.step(f"{FIRST_SITES} of {len(sites)} sites are loaded"):
         early.start()

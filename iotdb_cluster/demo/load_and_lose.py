@@ -27,8 +27,7 @@ def load_and_lose(cluster: LocalCluster, data: Path, plot: Path, console: Consol
     sites = load_sites(data)
     line = TimeLine(console)
     with line.step(f"{NODE_COUNT} nodes are started"):
-        cluster.start()
-        cluster.wait_until_ready()
+        cluster.start_on_free_ports()
     with line.step(f"a year of weather is loaded for each of {len(sites)} sites"):
         _spread(cluster, sites, line)
         restarted = _load(cluster, Loader(sites, cluster.nodes), line, console)

@@ -33,17 +33,16 @@ def two_sites(cluster: LocalCluster, data: Path, plot: Path, console: Console) -
     half = len(sites[0].station.tablets) // 2
     faulty, day = sites[0], sites[0].station.points[_FAULTY].slice(0, 24)
     times = day.times.tolist()
-    centre = LocalCluster.open(cluster.directory.with_name("centre"), node_count=1)
 
     def tell(text: str) -> None:
         console.print(f"\n[bold]{text}[/]")
 
     with ExitStack() as stack:
-        stack.callback(centre.stop)
         tell("A station with three nodes has half a year of data. One sensor was faulty for a day.")
-        for each in (cluster, centre):
-            each.start()
-            each.wait_until_ready()
+        cluster.start_on_free_ports()
+        centre = LocalCluster.open(cluster.directory.with_name("centre"), node_count=1)
+        stack.callback(centre.stop)
+        centre.start_on_free_ports()
         nodes = [address_text((node.ip, node.client_port)) for node in cluster.nodes]
         edge = stack.enter_context(
             Session(nodes, timeout_ms=60_000, repeatable=True, time_zone="UTC", dialect="current")

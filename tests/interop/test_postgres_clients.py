@@ -27,7 +27,7 @@ START = datetime(2024, 3, 31, tzinfo=UTC)
 def pg_port(tmp_path_factory):
     cluster = LocalCluster.open(tmp_path_factory.mktemp("postgres"), node_count=1, with_gateways=True)
     try:
-        cluster.start_on_free_ports(give_up=lambda: False)
+        cluster.start_on_free_ports()
         with Session([(LOOPBACK, cluster.nodes[0].client_port)]) as session:
             write_works(session)
         yield cluster.nodes[0].pg_port

@@ -24,8 +24,7 @@ def running_on_small_disks(cluster):
             subprocess.run(["mount", "-o", "loop", image, node.directory], check=True)
             stack.callback(subprocess.run, ["umount", "--lazy", node.directory], check=True)
         stack.callback(cluster.stop)
-        cluster.start()
-        cluster.wait_until_ready()
+        cluster.start_on_free_ports()
         note_cluster(cluster.directory)
         yield
 

@@ -1,8 +1,10 @@
 """The benchmarks run, and notice a wrong answer."""
 
 import json
+import socket
 import subprocess
 import sys
+from contextlib import ExitStack
 
 import pyarrow as pa
 import pytest
@@ -11,6 +13,9 @@ from bench import page
 from bench.answers import check, check_rows
 from bench.run import combined
 from bench.summary import Headline
+from bench.systems.cluster import Cluster
+from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
+from tests.ports import unused_ports
 from tests.project.pages import PROJECT
 
 
@@ -185,3 +190,23 @@ def test_a_small_run_prints_its_table(workload):
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, check=False)
     assert 0 == done.returncode, done.stderr
     assert "| 1 node |" in done.stdout
+
+
+@pytest.mark.process
+@pytest.mark.long
+def test_a_cluster_starts_although_another_program_takes_its_http_port_first(tmp_path, monkeypatch):
+    port = next(unused_ports())
+    monkeypatch.setattr("iotdb_cluster.cli.local.cluster.FIRST_HTTP_PORT", port)
+    open_cluster = LocalCluster.open
+    cluster = Cluster(tmp_path, 1)
+    with ExitStack() as stack:
+
+        def open_and_lose_the_port(*arguments, **options):
+            opened = open_cluster(*arguments, **options)
+            stack.enter_context(socket.create_server((LOOPBACK, port)))
+            return opened
+
+        monkeypatch.setattr(LocalCluster, "open", open_and_lose_the_port)
+        stack.callback(cluster.stop)
+        cluster.start(with_gateways=True)
+        assert port != cluster.local.nodes[0].http_port

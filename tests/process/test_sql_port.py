@@ -21,6 +21,7 @@ from iotdb_cluster.standard_sql.confinement import NETWORK_VERSION, landlock_ver
 from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE
 from tests.gateway.rig import Http
 from tests.nodes.rig import one_node
+from tests.ports import unused_ports
 from tests.process.conftest import is_alive, wait_for
 from tests.standard_sql.port.rig import ENDLESS, Wire
 
@@ -40,7 +41,7 @@ def test_the_first_connection_starts_the_process_and_its_crash_harms_nothing(tmp
     cluster = LocalCluster.open(tmp_path, node_count=1, with_gateways=True)
     (node,) = cluster.nodes
     try:
-        cluster.start_on_free_ports(give_up=lambda: False)
+        cluster.start_on_free_ports()
         assert [] == sql_processes(node)
         with Session([(LOOPBACK, node.client_port)]) as session:
             session.insert_row("root.works.press", 1, ["force"], [1.5])
@@ -76,7 +77,7 @@ def test_another_node_lists_and_kills_a_query_also_after_a_crash_of_the_process(
         return [row[1] for row in session.query("SHOW QUERIES") if row[4:] == (ENDLESS, "root", LOOPBACK)]
 
     try:
-        cluster.start_on_free_ports(give_up=lambda: False)
+        cluster.start_on_free_ports()
         with Session([(LOOPBACK, second.client_port)], dialect="current") as session:
             assert ([], []) == (endless_ids(session), sql_processes(first))
             connect(first).close()
@@ -107,7 +108,7 @@ def test_an_idle_process_exits_and_the_next_connection_starts_another(tmp_path, 
     cluster = LocalCluster.open(tmp_path / "cluster", node_count=1, with_gateways=True)
     (node,) = cluster.nodes
     try:
-        cluster.start_on_free_ports(give_up=lambda: False)
+        cluster.start_on_free_ports()
         for _ in range(2):
             with connect(node) as connection:
                 # An open connection keeps the process, however long it is idle.
@@ -122,7 +123,8 @@ def test_an_idle_process_exits_and_the_next_connection_starts_another(tmp_path, 
 
 
 @pytest.mark.long
-def test_a_node_does_without_a_port_that_another_program_has(tmp_path):
+def test_a_node_does_without_a_port_that_another_program_has(tmp_path, monkeypatch):
+    monkeypatch.setattr("iotdb_cluster.cli.local.cluster.FIRST_HTTP_PORT", next(unused_ports()))
     cluster = LocalCluster.open(tmp_path, node_count=1, with_gateways=True)
     (node,) = cluster.nodes
     try:
@@ -143,7 +145,7 @@ def test_tls_spilling_and_the_memory_limit_in_the_confined_process(tmp_path):
     (node,) = cluster.nodes
     tls = {"sslmode": "verify-full", "sslrootcert": str(tmp_path / "tls" / "ca.pem")}
     try:
-        cluster.start_on_free_ports(give_up=lambda: False)
+        cluster.start_on_free_ports()
         with connect(node, **tls) as connection:
             connection.execute("SET TIME ZONE 'Asia/Tokyo'")
             sql = "SELECT count(*) FROM (SELECT DISTINCT n, n * 2 FROM generate_series(1, 4000000) AS n) AS pairs"
@@ -173,7 +175,7 @@ def test_queries_that_ignore_their_stop_do_not_block_the_port(tmp_path):
         return process
 
     try:
-        cluster.start_on_free_ports(give_up=lambda: False)
+        cluster.start_on_free_ports()
         process = start_and_leave()
         with connect(node) as connection:
             assert (1,) == connection.execute("SELECT 1").fetchone()

@@ -206,7 +206,7 @@ class LocalCluster:
             if not node.is_running:
                 self.start_node(node)
 
-    def start_on_free_ports(self, *, give_up: Callable[[], bool]) -> None:
+    def start_on_free_ports(self, *, give_up: Callable[[], bool] = lambda: False) -> None:
         """Start the nodes, and wait until they are ready and listen on all their ports. Raises `StartRefused`.
 
         Another program may take a port between its choice and the start of its node. Then all nodes start again, and
