@@ -18,11 +18,11 @@ from tests.process.conftest import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
 
-COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "036e7504", 6: "7891751a", 7: "20ea58a2"}
+COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "036e7504", 6: "7891751a", 7: "fe75ddab"}
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
 The fixtures of format 5 were written by 77369cbc, and those of format 6 by 6944b23d, shortly before these releases.
-The commit of format 7 is the one that wrote its fixtures.
+Those of format 7 were written by 20ea58a2.
 """
 
 RELEASE_0_3_0 = "1738ebf3"
