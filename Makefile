@@ -4,7 +4,7 @@
 #                                    SCENE=two-sites: a pipe over a link that fails
 #   make test                        what a newcomer runs: all tests but the slow ones
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
-#   make coverage [TESTS=tests/pipe] [MARKS=process]   which lines the tests never reach, in build/coverage/html
+#   make coverage [TESTS=tests/apps/pipe] [MARKS=process]   which lines the tests never reach, in build/coverage/html
 #   make test-scenes                 all fixed scenes of the simulator: before a change of consensus, storage or membership
 #   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml, docs/reference.md
 #   make test-process [LONG=1]       real node processes, a browser, the wheel; LONG=1: the long ones instead

@@ -16,10 +16,10 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.protocol.wire import structs_v3
+from iotdb_cluster.protocol.wire.codec import Codec
+from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire import structs_v3
-from iotdb_cluster.wire.codec import Codec
-from iotdb_cluster.wire.idl import STRUCTS
 
 LOOPBACK = "127.0.0.1"
 ROWS, FIELDS, FLEET = 1_000, 10, 4_000

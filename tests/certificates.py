@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from iotdb_cluster.cli.local.authority import Authority
-from iotdb_cluster.node.certificates import expiry_meter
+from iotdb_cluster.server.node.certificates import expiry_meter
 from iotdb_cluster.settings import Settings
 
 

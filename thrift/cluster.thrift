@@ -1,7 +1,7 @@
 // What nodes of a cluster say to each other, and what any Thrift client may say to a node: the interface of Apache IoTDB's
 // first Raft cluster module. Names, ids, types and requiredness never change; what is ours stands in extension.thrift.
 // docs/thrift.md says how to call a node. docs/internals/wire/payloads.md describes the bytes inside the `binary` fields,
-// which iotdb_cluster/payloads reads and writes. All numbers in them are big-endian.
+// which iotdb_cluster/protocol/payloads reads and writes. All numbers in them are big-endian.
 
 include "rpc.thrift"
 

@@ -86,7 +86,7 @@ class Cluster(System):
     def sql_process_id(self) -> int:
         """The process behind that port. It starts with the first connection."""
         children = psutil.Process(self.local.nodes[0].pid).children(recursive=True)
-        (process,) = [each for each in children if "iotdb_cluster.standard_sql" in each.cmdline()]
+        (process,) = [each for each in children if "iotdb_cluster.apps.standard_sql" in each.cmdline()]
         return process.pid
 
     def report(self) -> Report:

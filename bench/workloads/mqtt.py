@@ -12,7 +12,7 @@ from bench.run import Run
 from bench.systems.cluster import Cluster
 from bench.systems.system import wait_for
 from bench.writers import BEGIN_MS, LOOPBACK
-from tests.mqtt.mosquitto import Mosquitto
+from tests.apps.mqtt.mosquitto import Mosquitto
 from tests.ports import unused_ports
 
 DEVICES, VALUES = 100, 10

@@ -11,19 +11,19 @@ from uuid import uuid4
 import typer
 from rich.filesize import decimal
 
-from iotdb_cluster.backup.archive import GENERATIONS, Archive, BackupGeneration, number_of, open_archive, time_of
-from iotdb_cluster.backup.backups import back_up, damage_in
-from iotdb_cluster.backup.decoded_size import DECODED_MAX_MB, USUAL_BYTES
-from iotdb_cluster.backup.last_copies import last_copies
-from iotdb_cluster.backup.merges import MergeOptions
-from iotdb_cluster.backup.parts import losses_in
-from iotdb_cluster.backup.places import open_place, scratch_disk
-from iotdb_cluster.backup.pruning import Hold, held, prune
-from iotdb_cluster.backup.published_copy import RECORDS, PublishedCopy
-from iotdb_cluster.backup.publishing import Publisher
-from iotdb_cluster.backup.restores import Restorer
-from iotdb_cluster.backup.sources import ClusterCalls, RunningCluster, Source, state_of
-from iotdb_cluster.backup.stopped_nodes import StoppedNodes
+from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, BackupGeneration, number_of, open_archive, time_of
+from iotdb_cluster.apps.backup.backups import back_up, damage_in
+from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB, USUAL_BYTES
+from iotdb_cluster.apps.backup.last_copies import last_copies
+from iotdb_cluster.apps.backup.merges import MergeOptions
+from iotdb_cluster.apps.backup.parts import losses_in
+from iotdb_cluster.apps.backup.places import open_place, scratch_disk
+from iotdb_cluster.apps.backup.pruning import Hold, held, prune
+from iotdb_cluster.apps.backup.published_copy import RECORDS, PublishedCopy
+from iotdb_cluster.apps.backup.publishing import Publisher
+from iotdb_cluster.apps.backup.restores import Restorer
+from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster, Source, state_of
+from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.cli.file_commands import time_named
 from iotdb_cluster.cli.merge_command import MergeCommand
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say, zone_named
@@ -32,9 +32,10 @@ from iotdb_cluster.cli.rescue_report import report_rescue
 from iotdb_cluster.cli.target import client_nodes, logged_in
 from iotdb_cluster.client.cluster_secrets import tls_for
 from iotdb_cluster.client.logins import Account
+from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
-from iotdb_cluster.metagroup.backups import BackupMade, encode_step
-from iotdb_cluster.timeseries.memory.deletions import Span
+from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.patterns import Pattern
@@ -42,7 +43,6 @@ from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.time_zones import zone_of
 from iotdb_cluster.types.wording import counted
-from iotdb_cluster.wire.codec import ApplicationError
 
 PLACE = "A directory, or s3://BUCKET/PREFIX."
 DatabasesOption = Annotated[

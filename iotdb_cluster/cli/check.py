@@ -4,24 +4,24 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from iotdb_cluster.backup.rescue.findings import rows_of_file
-from iotdb_cluster.controllers.startup.format_1 import has_format_1, read_manifests
-from iotdb_cluster.controllers.startup.group_maker import (
+from iotdb_cluster.apps.backup.rescue.findings import rows_of_file
+from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.cluster.controllers.startup.group_maker import (
     bootstrap_in_log,
     last_dropped,
     log_of,
     store_directory,
     stored_image,
 )
-from iotdb_cluster.controllers.startup.log_end import check_log_end
+from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
 from iotdb_cluster.errors import CommandRefused, Corruption
-from iotdb_cluster.logstore.check import Finding, check_directory
-from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
-from iotdb_cluster.logstore.group_log import RecoveredGroup
-from iotdb_cluster.logstore.identity import IDENTITY_FILE, IdentityStore
-from iotdb_cluster.logstore.journal_reader import read_journal
-from iotdb_cluster.logstore.snapshots import MetaSnapshotFile
-from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
+from iotdb_cluster.storage.logstore.check import Finding, check_directory
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, IdentityStore
+from iotdb_cluster.storage.logstore.journal_reader import read_journal
+from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
+from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
 from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, rescue_advice, set_aside_advice
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId

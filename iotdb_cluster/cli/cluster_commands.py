@@ -15,8 +15,8 @@ from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.node_changes import Removal, ReplicaChange
 from iotdb_cluster.client.admin.status import ask_cluster, examine_cluster
 from iotdb_cluster.errors import CommandRefused, RemoteError
+from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.wire.codec import ApplicationError
 
 RESET_TIMEOUT_MS = 30_000
 PASSWORD_BYTES = 12

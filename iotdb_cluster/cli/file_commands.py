@@ -10,6 +10,10 @@ from typing import Annotated
 
 import typer
 
+from iotdb_cluster.apps.import_export.exporter.exporter import PARTS_SUFFIX, export_query, select_of
+from iotdb_cluster.apps.import_export.guard import guarded
+from iotdb_cluster.apps.import_export.importer.cells.times import parse_time
+from iotdb_cluster.apps.import_export.importer.layout import PLAIN, TOOL
 from iotdb_cluster.cli.options import (
     DialectOption,
     NodeOption,
@@ -23,10 +27,6 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.cli.text import cell_texts
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.import_export.exporter.exporter import PARTS_SUFFIX, export_query, select_of
-from iotdb_cluster.import_export.guard import guarded
-from iotdb_cluster.import_export.importer.cells.times import parse_time
-from iotdb_cluster.import_export.importer.layout import PLAIN, TOOL
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import zone_of
 from iotdb_cluster.types.wording import counted

@@ -8,6 +8,11 @@ from typing import Annotated, Any
 
 import typer
 
+from iotdb_cluster.apps.import_export.importer.importer import open_import
+from iotdb_cluster.apps.import_export.importer.layout import FORMS, ImportOptions, parse_types
+from iotdb_cluster.apps.import_export.importer.loader import ImportResult, StateFile, load, state_path
+from iotdb_cluster.apps.import_export.importer.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
+from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
 from iotdb_cluster.cli.file_commands import resumable
 from iotdb_cluster.cli.import_report import describe, show_progress
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, complain, zone_named
@@ -15,11 +20,6 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, Unreachable
-from iotdb_cluster.import_export.importer.importer import open_import
-from iotdb_cluster.import_export.importer.layout import FORMS, ImportOptions, parse_types
-from iotdb_cluster.import_export.importer.loader import ImportResult, StateFile, load, state_path
-from iotdb_cluster.import_export.importer.sources.containers import STANDARD_INPUT, UNPACKED_MAX_BYTES
-from iotdb_cluster.import_export.importer.sources.table import UnreadableRow
 from iotdb_cluster.types.wording import counted
 
 Texts = list[str] | None

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 
 from rich.cells import cell_len, set_cell_size
 
+from iotdb_cluster.apps.import_export.importer import importer
+from iotdb_cluster.apps.import_export.importer.layout import PLAIN, Layout, printable
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.text import short_names
-from iotdb_cluster.import_export.importer import importer
-from iotdb_cluster.import_export.importer.layout import PLAIN, Layout, printable
 from iotdb_cluster.types.wording import counted, plural
 
 _NAMES_SHOWN = 30

@@ -3,16 +3,16 @@
 from collections.abc import Iterator, Mapping
 from time import time_ns
 
-from iotdb_cluster.backup.archive import Archive, BackupGeneration, number_of
-from iotdb_cluster.backup.live_database import LiveDatabase
-from iotdb_cluster.backup.merges import MergeCounts, MergeOptions, Merger, chosen_series
-from iotdb_cluster.backup.restores import check_precision
-from iotdb_cluster.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration, number_of
+from iotdb_cluster.apps.backup.live_database import LiveDatabase
+from iotdb_cluster.apps.backup.merges import MergeCounts, MergeOptions, Merger, chosen_series
+from iotdb_cluster.apps.backup.restores import check_precision
+from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.cli.progress_bar import ProgressBar
-from iotdb_cluster.controllers.retention.expiry import expiry_of
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of
+from iotdb_cluster.cluster.metagroup.time_base import TOLERANCE_MS
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.metagroup.time_base import TOLERANCE_MS
 from iotdb_cluster.types.paths import check_database, is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.wording import plural

@@ -17,8 +17,8 @@ from iotdb_cluster.types.paths import ROOT, check_device, stored_path
 from iotdb_cluster.types.time_zones import zone_of
 
 if TYPE_CHECKING:
-    from iotdb_cluster.mqtt.broker import BrokerSettings
-    from iotdb_cluster.mqtt.mapping import Mapping
+    from iotdb_cluster.apps.mqtt.broker import BrokerSettings
+    from iotdb_cluster.apps.mqtt.mapping import Mapping
 
 USER_VARIABLE, PASSWORD_VARIABLE = "IOTDB_BROKER_USER", "IOTDB_BROKER_PASSWORD"
 PORTS = {"mqtt": 1883, "mqtts": 8883}
@@ -84,9 +84,9 @@ def mqtt(
     iotdb-cluster mqtt mqtt://127.0.0.1:1883 --topic 'hall/#' --prefix root.plant --dry-run
     """
     # These take most of a second, which other commands need not wait for.
-    from iotdb_cluster.mqtt.broker import BrokerSettings
-    from iotdb_cluster.mqtt.mapping import Mapping
-    from iotdb_cluster.mqtt.topics import Template, without_share
+    from iotdb_cluster.apps.mqtt.broker import BrokerSettings
+    from iotdb_cluster.apps.mqtt.mapping import Mapping
+    from iotdb_cluster.apps.mqtt.topics import Template, without_share
 
     host, port, has_tls = _parse_broker(broker)
     if not has_tls and (broker_ca_file or broker_cert_file or broker_key_file):
@@ -129,9 +129,9 @@ def mqtt(
 
 
 def _check_options(broker_protocol: str, topics: list[str], skipped_topics: list[str], time_format: str) -> None:
-    from iotdb_cluster.mqtt.broker import PROTOCOLS
-    from iotdb_cluster.mqtt.times import check_time_format
-    from iotdb_cluster.mqtt.topics import check_filter
+    from iotdb_cluster.apps.mqtt.broker import PROTOCOLS
+    from iotdb_cluster.apps.mqtt.times import check_time_format
+    from iotdb_cluster.apps.mqtt.topics import check_filter
 
     if broker_protocol not in PROTOCOLS:
         raise CommandRefused(f"--broker-protocol {broker_protocol!r}: choose {' or '.join(PROTOCOLS)}")
@@ -153,14 +153,14 @@ def _subscribe(
     is_dry_run: bool,
 ) -> None:
     """Write or print the broker's messages until a signal comes."""
+    from iotdb_cluster.apps.mqtt.broker import Broker
+    from iotdb_cluster.apps.mqtt.dry_run import printing_sink
+    from iotdb_cluster.apps.mqtt.session import SubscriberSession
+    from iotdb_cluster.apps.mqtt.sinks import ClusterSink
+    from iotdb_cluster.apps.mqtt.subscriber import Subscriber
     from iotdb_cluster.cli.target import client_nodes
     from iotdb_cluster.client.jobs import JobReporter
-    from iotdb_cluster.mqtt.broker import Broker
-    from iotdb_cluster.mqtt.dry_run import printing_sink
-    from iotdb_cluster.mqtt.session import SubscriberSession
-    from iotdb_cluster.mqtt.sinks import ClusterSink
-    from iotdb_cluster.mqtt.subscriber import Subscriber
-    from iotdb_cluster.node.logging import set_up_logging
+    from iotdb_cluster.server.node.logging import set_up_logging
     from iotdb_cluster.settings import Settings
 
     set_up_logging(Settings(log_file=""))

@@ -21,9 +21,9 @@ from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
 from iotdb_cluster.cli.target import CONF_DIRECTORIES
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.logstore.identity import IDENTITY_FILE
-from iotdb_cluster.node.config import files_in, load
+from iotdb_cluster.server.node.config import files_in, load
 from iotdb_cluster.settings import host_fault, new_secret
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 from iotdb_cluster.tls import VALID_DAYS
 from iotdb_cluster.types.identity import NodeId
 
@@ -341,7 +341,7 @@ def demo(context: typer.Context) -> None:
 
 def gateway(context: typer.Context) -> None:
     """Run an HTTP gateway for a running cluster."""
-    _replace_process("iotdb_cluster.gateway", *context.args)
+    _replace_process("iotdb_cluster.apps.gateway", *context.args)
 
 
 def examples(

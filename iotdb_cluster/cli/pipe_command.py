@@ -11,19 +11,19 @@ from typing import Annotated, Any
 import structlog
 import typer
 
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.pace import Pace, Timer
+from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE, SavedValues
+from iotdb_cluster.apps.pipe.sender import PipeSender
+from iotdb_cluster.apps.pipe.verification import Verdict, Verification
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes
 from iotdb_cluster.client.failover import Address, parse_addresses
+from iotdb_cluster.cluster.metagroup.losses import LossCause
+from iotdb_cluster.cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
-from iotdb_cluster.metagroup.losses import LossCause
-from iotdb_cluster.metagroup.pipe import PipeOptions
-from iotdb_cluster.node.logging import set_up_logging
-from iotdb_cluster.pipe.client import PipeClient
-from iotdb_cluster.pipe.pace import Pace, Timer
-from iotdb_cluster.pipe.saved_values import LABELS_FILE, SavedValues
-from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.pipe.verification import Verdict, Verification
+from iotdb_cluster.server.node.logging import set_up_logging
 from iotdb_cluster.settings import Settings, is_loopback
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.times import duration_of

@@ -4,8 +4,8 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from iotdb_cluster.backup.archive import BackupGeneration
-from iotdb_cluster.backup.rescue.findings import RescueFindings
+from iotdb_cluster.apps.backup.archive import BackupGeneration
+from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
 from iotdb_cluster.cli.local.background_node import OWN_FILES
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.errors import CommandRefused

@@ -28,10 +28,10 @@ from iotdb_cluster.errors import (
     TlsFailed,
     Unreachable,
 )
-from iotdb_cluster.node.config import files_in, load
+from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.server.node.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.wire.codec import ApplicationError
 
 if TYPE_CHECKING:
     from iotdb_cluster.client.session import Session

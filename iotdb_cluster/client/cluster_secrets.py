@@ -6,8 +6,8 @@ from functools import lru_cache
 
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.network.dialer import redirect
-from iotdb_cluster.network.local_node import has_run_here, known_members, own_redirects
+from iotdb_cluster.protocol.network.dialer import redirect
+from iotdb_cluster.protocol.network.local_node import has_run_here, known_members, own_redirects
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
 from iotdb_cluster.tls import Certificates, File, Tls
 from iotdb_cluster.types.child_environment import TLS_VARIABLES

@@ -9,19 +9,19 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.statuses import check
-from iotdb_cluster.columns.blocks import ColumnKey
-from iotdb_cluster.columns.device_pages import Devices
-from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.scan_progress import ScanProgress
-from iotdb_cluster.columns.values import Times
 from iotdb_cluster.errors import MalformedInput, RemoteError, RequestError, Unsupported, ValueRefused
-from iotdb_cluster.payloads.device_scans import encode_scan
-from iotdb_cluster.payloads.devices import decode_devices, decode_page
+from iotdb_cluster.protocol.payloads.device_scans import encode_scan
+from iotdb_cluster.protocol.payloads.devices import decode_devices, decode_page
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.device_pages import Devices
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.scan_progress import ScanProgress
+from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.wire import structs
-from iotdb_cluster.wire.codec import ApplicationError
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -3,9 +3,9 @@
 from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.errors import RemoteError, RequestError, StatusCode, Unsupported
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.jobs import Incident, JobStatus
-from iotdb_cluster.wire import structs
-from iotdb_cluster.wire.codec import ApplicationError
 
 
 def report_job(logins: Logins, status: JobStatus, within_ms: int | None) -> None:

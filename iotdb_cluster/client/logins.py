@@ -10,13 +10,13 @@ from iotdb_cluster.client.failover import OVERLOAD_WAIT_SHARE, Address, Failover
 from iotdb_cluster.client.routes import RouteFinder, Routes
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
-from iotdb_cluster.rpc.caller import ThriftClient, liveness_at
+from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
+from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, WAIT_MAX, SqlDialect
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
-from iotdb_cluster.wire import structs
 
 SERVICE = "ClientExtension"
 """Has the calls of `TSIService`, which every server knows, and those of this project."""

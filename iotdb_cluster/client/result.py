@@ -18,7 +18,6 @@ from iotdb_cluster.client.logins import Login
 from iotdb_cluster.client.pages import Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.statuses import check, had_no_effect, typed
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
-from iotdb_cluster.columns.arrow_arrays import ARROW
 from iotdb_cluster.errors import (
     ClusterError,
     CommandRefused,
@@ -28,9 +27,10 @@ from iotdb_cluster.errors import (
     RequestError,
 )
 from iotdb_cluster.pending import Pending
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire import structs
 
 if TYPE_CHECKING:
     from pandas import DataFrame

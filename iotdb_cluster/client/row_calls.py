@@ -10,11 +10,11 @@ from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.statuses import check, error_of_rows, error_of_status, had_no_effect
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused
-from iotdb_cluster.payloads.blocks import decode_positions
-from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.blocks import decode_positions
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import BlockPlan
-from iotdb_cluster.wire import structs
 
 Refused = dict[int, RequestError]
 """The rows that were not written, by number, with the reason."""

@@ -26,8 +26,10 @@ from iotdb_cluster.client.tables.arrow import Table, arrow_table, is_table, time
 from iotdb_cluster.client.tables.blocks import blocks_of
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
 from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
-from iotdb_cluster.columns.device_pages import Devices
 from iotdb_cluster.errors import WARNING, RemoteError, RowsRefused, ValueRefused
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.storage.columns.device_pages import Devices
 from iotdb_cluster.tls import File
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.dialect import DIALECT_VARIABLE, SqlDialect
@@ -37,8 +39,6 @@ from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
 from iotdb_cluster.types.time_zones import normalised, zone_of
-from iotdb_cluster.wire import structs
-from iotdb_cluster.wire.codec import ApplicationError
 
 FETCH_ROWS = 10_000
 

@@ -8,8 +8,8 @@ from iotdb_cluster.client.logins import Login, Logins
 from iotdb_cluster.client.result import QueryHandle
 from iotdb_cluster.client.statuses import check, check_query, error_of, error_of_status
 from iotdb_cluster.errors import RemoteError, RequestError, RowsRefused
-from iotdb_cluster.wire import structs
-from iotdb_cluster.wire.codec import ApplicationError
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.codec import ApplicationError
 
 BATCH_FAILED = -3
 STATEMENT_ID = 0

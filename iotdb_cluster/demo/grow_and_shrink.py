@@ -14,13 +14,13 @@ from rich.console import Console
 
 from iotdb_cluster.cli.local.cluster import STOP_TIMEOUT_S, LocalCluster, LocalNode
 from iotdb_cluster.client.admin.series import SeriesReader
-from iotdb_cluster.columns.frames import Points
 from iotdb_cluster.demo.comparison import compare_all, comparison_table, differences, tell_temperatures, tell_verdict
 from iotdb_cluster.demo.membership import add_node, remove_node, show_shares, wait_for_exit
 from iotdb_cluster.demo.stations import SITE_COUNT, load_sites
 from iotdb_cluster.demo.time_line import TimeLine
 from iotdb_cluster.demo.writers import Loader, SteadyWriters, connect
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.storage.columns.frames import Points
 
 DATABASE = "root.weather"
 FIRST_SITES = 8

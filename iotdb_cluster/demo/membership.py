@@ -22,8 +22,8 @@ from iotdb_cluster.client.admin.node_changes import (
 )
 from iotdb_cluster.demo.time_line import TimeLine
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.protocol.wire.idl import thrift_directory
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.wire.idl import thrift_directory
 
 UNEVEN = 0.4
 """How far the share of a node may be from an even one. So few devices cannot be divided more evenly."""

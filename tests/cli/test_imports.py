@@ -18,7 +18,7 @@ print(*sys.modules)
 """
 COMMAND_MODULES = {f"iotdb_cluster.cli.{each.function.partition(':')[0]}" for each in SUBCOMMANDS.values()}
 ARRAYS = {"numpy", "pyarrow"}
-NEVER_AT_THE_START = {"pandas", "duckdb", "sqlglot", "paho", "cryptography", "iotdb_cluster.node.process"}
+NEVER_AT_THE_START = {"pandas", "duckdb", "sqlglot", "paho", "cryptography", "iotdb_cluster.server.node.process"}
 
 
 def modules_after(*arguments):
@@ -27,7 +27,7 @@ def modules_after(*arguments):
 
 
 def test_the_list_of_commands_imports_none_of_them():
-    unneeded = COMMAND_MODULES | ARRAYS | NEVER_AT_THE_START | {"rich", "yaml", "iotdb_cluster.wire"}
+    unneeded = COMMAND_MODULES | ARRAYS | NEVER_AT_THE_START | {"rich", "yaml", "iotdb_cluster.protocol.wire"}
     assert set() == modules_after("--help") & unneeded
 
 
@@ -37,7 +37,7 @@ def test_the_list_of_commands_imports_none_of_them():
         ("stop", "node_commands", ARRAYS),
         ("status", "cluster_commands", ARRAYS),
         ("mqtt", "mqtt_command", ARRAYS | {"rich"}),
-        ("sql", "shell.command", {"prompt_toolkit", "iotdb_cluster.backup"}),
+        ("sql", "shell.command", {"prompt_toolkit", "iotdb_cluster.apps.backup"}),
     ],
 )
 def test_a_command_imports_no_other_command(command, module, unneeded):

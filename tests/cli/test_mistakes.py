@@ -15,7 +15,7 @@ from iotdb_cluster.cli import main
 from iotdb_cluster.cli.local.running_clusters import check_ports, note_cluster
 from iotdb_cluster.client.failover import parse_address
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.logstore.disk import LOCK_FILE
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE
 from iotdb_cluster.types.identity import address_text
 from tests.nodes.rig import RunningNode, one_node
 

@@ -24,7 +24,7 @@ from iotdb_cluster.cli.shell.prompt import ask_to_confirm, ask_to_continue, run_
 from iotdb_cluster.cli.shell.statements import Statements
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.query.cursors import OpenQuery
+from iotdb_cluster.server.query.cursors import OpenQuery
 from tests.nodes.rig import RunningNode, one_node
 
 CTRL_C, CTRL_D, ENTER, TAB, UP = "\x03", "\x04", "\r", "\t", "\x1b[A"

@@ -8,12 +8,12 @@ import stat
 import pytest
 from typer.testing import CliRunner
 
+from iotdb_cluster.apps.gateway.__main__ import app as gateway
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.gateway.__main__ import app as gateway
-from iotdb_cluster.logstore.disk import LOCK_FILE
-from iotdb_cluster.node.config import load
+from iotdb_cluster.server.node.config import load
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE
 from tests.project.generated import commands
 
 

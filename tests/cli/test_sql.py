@@ -12,6 +12,8 @@ from prompt_toolkit.document import Document
 from rich.console import Console
 from typer.testing import CliRunner, Result
 
+from iotdb_cluster.apps.import_export.importer import loader
+from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.statements import HELP
@@ -20,8 +22,6 @@ from iotdb_cluster.cli.text import short_names
 from iotdb_cluster.client.script import first_of, is_complete
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
-from iotdb_cluster.import_export.importer import loader
-from iotdb_cluster.import_export.importer.sources import csv_table
 from iotdb_cluster.sql.rules import CURRENT, V2020
 from tests.nodes.rig import RunningNode, one_node
 

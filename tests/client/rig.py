@@ -5,11 +5,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from iotdb_cluster.payloads.blocks import encode_positions
-from iotdb_cluster.payloads.plans import decode_plan
-from iotdb_cluster.rpc.listener import ThriftServer
-from iotdb_cluster.wire.idl import STRUCTS
-from tests.rpc.rig import serving
+from iotdb_cluster.protocol.payloads.blocks import encode_positions
+from iotdb_cluster.protocol.payloads.plans import decode_plan
+from iotdb_cluster.protocol.rpc.listener import ThriftServer
+from iotdb_cluster.protocol.wire.idl import STRUCTS
+from tests.protocol.rpc.rig import serving
 
 
 def status(code: int = 200, message: str = "") -> Any:

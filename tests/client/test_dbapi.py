@@ -35,7 +35,8 @@ def test_the_module_says_what_it_is() -> None:
 
 @pytest.mark.slow
 def test_a_node_does_not_load_it() -> None:
-    look = "import sys, iotdb_cluster.node.process; print([n for n in sys.modules if n.endswith(('dbapi', 'session'))])"
+    look = "import sys, iotdb_cluster.server.node.process\n"
+    look += "print([n for n in sys.modules if n.endswith(('dbapi', 'session'))])"
     done = subprocess.run([sys.executable, "-c", look], capture_output=True, text=True, check=True)
     assert "[]\n" == done.stdout
 

@@ -16,14 +16,14 @@ from iotdb_cluster.client.routes import Routes
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import Busy, OutcomeUnknown, RowsRefused, Unreachable, ValueRefused
-from iotdb_cluster.payloads.blocks import encode_positions
-from iotdb_cluster.rpc.listener import ThriftServer
+from iotdb_cluster.protocol.payloads.blocks import encode_positions
+from iotdb_cluster.protocol.rpc.listener import ThriftServer
+from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, Report
-from iotdb_cluster.wire.idl import STRUCTS
 from tests.client.rig import ClientPort, client_ports, lost, status
-from tests.rpc.rig import serving
+from tests.protocol.rpc.rig import serving
 
 NOT_LED_HERE, OUT_OF_TTL = 702, 305
 WAIT_S = 60

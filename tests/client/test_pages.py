@@ -7,8 +7,8 @@ import pytest
 
 from iotdb_cluster.client.pages import decode_rows, decode_series
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.idl import STRUCTS
 
 TIMES = struct.pack(">2q", 10, 20)
 

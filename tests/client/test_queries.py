@@ -16,13 +16,13 @@ import pytest
 from iotdb_cluster.client import result as results
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, RequestError, RowsRefused, StatusError, ValueRefused
-from iotdb_cluster.query.cursors import OpenQuery
-from iotdb_cluster.rpc.caller import ThriftClient
+from iotdb_cluster.protocol.rpc.caller import ThriftClient
+from iotdb_cluster.protocol.wire.idl import STRUCTS
+from iotdb_cluster.server.query.cursors import OpenQuery
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.idl import STRUCTS
 from tests.client.rig import ClientPort, client_ports, status
 from tests.nodes.rig import RunningNode
-from tests.rpc.rig import serving
+from tests.protocol.rpc.rig import serving
 
 ROWS = 25
 TYPES = ["BOOLEAN", "INT32", "INT64", "FLOAT", "DOUBLE", "TEXT"]

@@ -11,15 +11,15 @@ import pytest
 from iotdb_cluster.client.admin.calls import MetaClient, ask_report
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.errors import PathNotFound, RemoteError, StorageGroupUnknown, UnknownGroup
-from iotdb_cluster.payloads.batches import encode_batch
-from iotdb_cluster.payloads.schemas import encode_schemas
-from iotdb_cluster.rpc.dispatch import Access, Method
-from iotdb_cluster.rpc.listener import ThriftServer
+from iotdb_cluster.protocol.payloads.batches import encode_batch
+from iotdb_cluster.protocol.payloads.schemas import encode_schemas
+from iotdb_cluster.protocol.rpc.dispatch import Access, Method
+from iotdb_cluster.protocol.rpc.listener import ThriftServer
+from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
-from iotdb_cluster.wire.idl import STRUCTS
-from tests.rpc.rig import serving
+from tests.protocol.rpc.rig import serving
 
 GROUP = "root.a"
 PATH = "root.a.d.s"

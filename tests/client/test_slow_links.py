@@ -10,11 +10,11 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.statuses import had_no_effect, typed
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.errors import RemoteError
-from iotdb_cluster.rpc import channel, stream
+from iotdb_cluster.protocol.rpc import channel, stream
 from tests.client.rig import ClientPort, client_ports
 from tests.nodes.rig import one_node
 from tests.process.conftest import wait_for
-from tests.rpc.rig import RawCaller, echo_call, framed, serving
+from tests.protocol.rpc.rig import RawCaller, echo_call, framed, serving
 
 
 def table_of(size_bytes):

@@ -9,9 +9,9 @@ from iotdb_cluster.client.failover import Failover
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import OutcomeUnknown
-from iotdb_cluster.query.context import QueryContext, QueryTooLong
-from iotdb_cluster.rpc import channel
-from iotdb_cluster.services.methods import _no_query
+from iotdb_cluster.protocol.rpc import channel
+from iotdb_cluster.server.query.context import QueryContext, QueryTooLong
+from iotdb_cluster.server.services.methods import _no_query
 from iotdb_cluster.settings import Settings
 from tests.client.rig import ClientPort, client_ports, status
 

@@ -8,12 +8,12 @@ import pytest
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import merge_reports
+from iotdb_cluster.cluster.metagroup.majorities import checked_change
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.metagroup.majorities import checked_change
-from iotdb_cluster.partition.moves import MoveBook
-from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.roster import remove_node_payload
+from iotdb_cluster.protocol.payloads.roster import remove_node_payload
+from iotdb_cluster.storage.partition.moves import MoveBook
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.report import DatabaseReport, Report

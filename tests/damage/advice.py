@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from iotdb_cluster.errors import Corruption
-from tests.backup.conftest import Server, command
+from tests.apps.backup.conftest import Server, command
 from tests.damage.history import files_of
 from tests.nodes.rig import RunningNode, running, wait_for
 

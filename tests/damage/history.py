@@ -11,7 +11,7 @@ from random import Random
 
 import pyarrow.parquet as pq
 
-from tests.backup.conftest import Server
+from tests.apps.backup.conftest import Server
 from tests.nodes.rig import ALONE, RunningNode, code, logged_in, new_nodes, running
 
 DATABASES = ("root.plant", "root.site.north", "root.wide")

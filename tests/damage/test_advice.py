@@ -10,7 +10,7 @@ from threading import Event
 import pytest
 
 from iotdb_cluster.errors import ClusterError, RequestError
-from tests.backup.conftest import command
+from tests.apps.backup.conftest import command
 from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.damage.history import points_of

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.backup.conftest import Server, command
+from tests.apps.backup.conftest import Server, command
 from tests.damage.faults import flip
 from tests.nodes.rig import one_node
 from tests.upgrade.opened import files_of

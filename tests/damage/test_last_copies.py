@@ -6,12 +6,12 @@ from pathlib import Path
 import pyarrow.parquet as pq
 import pytest
 
-from tests.backup.conftest import Server, command
+from tests.apps.backup.conftest import Server, command
+from tests.apps.pipe.rig import SOURCE, TARGET, Command, pipe_line, sending, site
 from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.damage.history import points_of
 from tests.nodes.rig import new_nodes, running, wait_for
-from tests.pipe.rig import SOURCE, TARGET, Command, pipe_line, sending, site
 
 pytestmark = pytest.mark.slow
 

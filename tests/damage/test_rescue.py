@@ -7,8 +7,8 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.errors import StorageFailure
-from iotdb_cluster.logstore.disk import RealDisk
-from tests.backup.conftest import Server, command, fill_plant
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from tests.apps.backup.conftest import Server, command, fill_plant
 from tests.damage.advice import brought_back
 from tests.damage.faults import cut, flip, remove
 from tests.damage.history import points_of

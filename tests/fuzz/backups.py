@@ -19,15 +19,15 @@ from collections import Counter
 from pathlib import Path
 from unittest.mock import Mock
 
-from iotdb_cluster.backup.archive import open_archive
-from iotdb_cluster.backup.backups import damage_in
-from iotdb_cluster.backup.merges import chosen_series
-from iotdb_cluster.backup.restores import Restorer
+from iotdb_cluster.apps.backup.archive import open_archive
+from iotdb_cluster.apps.backup.backups import damage_in
+from iotdb_cluster.apps.backup.merges import chosen_series
+from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.cli.backup_commands import described
+from iotdb_cluster.cluster.metagroup.snapshot import encode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.metagroup.snapshot import encode_state
-from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
+from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
 from tests.fuzz.limits import cap_memory
 
 MEMORY_MB = 1_500

@@ -17,13 +17,13 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import MalformedInput, RemoteError, RequestError, Unsupported
-from iotdb_cluster.payloads import batches, entries, filters, plans, schemas, snapshots, tables
-from iotdb_cluster.wire.codec import Codec
-from iotdb_cluster.wire.header import MessageKind, Protocol
-from iotdb_cluster.wire.idl import SERVICES, STRUCTS
-from iotdb_cluster.wire.limits import Limits
-from iotdb_cluster.wire.scanner import MessageScanner
-from tests.payloads.by_hand import decode_scalar
+from iotdb_cluster.protocol.payloads import batches, entries, filters, plans, schemas, snapshots, tables
+from iotdb_cluster.protocol.wire.codec import Codec
+from iotdb_cluster.protocol.wire.header import MessageKind, Protocol
+from iotdb_cluster.protocol.wire.idl import SERVICES, STRUCTS
+from iotdb_cluster.protocol.wire.limits import Limits
+from iotdb_cluster.protocol.wire.scanner import MessageScanner
+from tests.protocol.payloads.by_hand import decode_scalar
 
 GOLDEN = Path(__file__).parent.parent / "golden" / "requests.json"
 LIMITS = Limits(frame_bytes=1 << 20, elements=100_000)

@@ -24,15 +24,15 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from iotdb_cluster.apps.gateway.console.imports import MEMORY_MAX_MB
+from iotdb_cluster.apps.import_export.importer.importer import open_import
+from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
+from iotdb_cluster.apps.import_export.importer.loader import load
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.gateway.console.imports import MEMORY_MAX_MB
-from iotdb_cluster.import_export.importer.importer import open_import
-from iotdb_cluster.import_export.importer.layout import ImportOptions
-from iotdb_cluster.import_export.importer.loader import load
+from tests.apps.import_export.containers import changed, zipped
+from tests.apps.import_export.rig import PREFIX, SAMPLES, Store
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory
-from tests.import_export.containers import changed, zipped
-from tests.import_export.rig import PREFIX, SAMPLES, Store
 
 ODD_WORDS = (
     b"""0 -1 99999 99999999999999 9223372036854775808 1e999 nan 0000 13 60 " "" [ { < & , ; \\ \xff \x00""".split()

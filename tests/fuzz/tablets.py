@@ -12,10 +12,10 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from iotdb_cluster.columns.tablets import Tablet
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.services.current.encoded_tablets import plain_tablet
-from iotdb_cluster.services.current.tablets import blocks_of_tablets
+from iotdb_cluster.server.services.current.encoded_tablets import plain_tablet
+from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
+from iotdb_cluster.storage.columns.tablets import Tablet
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory
 

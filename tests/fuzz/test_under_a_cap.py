@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.gateway.console.import_process import LEAN_LIBRARIES
+from iotdb_cluster.apps.gateway.console.import_process import LEAN_LIBRARIES
 from tests.fuzz import import_files, pipes, small_inputs, tablets
 
 

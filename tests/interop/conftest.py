@@ -2,7 +2,7 @@
 
 from importlib.util import find_spec
 
-from tests.gateway.fixtures import http, node, session
+from tests.apps.gateway.fixtures import http, node, session
 from tests.selection import required_markers
 
 __all__ = ["http", "node", "session"]

@@ -12,7 +12,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from iotdb_cluster.wire.idl import thrift_directory
+from iotdb_cluster.protocol.wire.idl import thrift_directory
 
 HERE = Path(__file__).parent / "java"
 STRUCTS = Path("org/apache/iotdb/service/rpc/thrift")

@@ -12,7 +12,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from tests.gateway.rig import Http
+from tests.apps.gateway.rig import Http
 from tests.interop.current_clients import TELEGRAF_INSTALL_S, telegraf
 from tests.nodes.rig import free_ports, wait_for
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from iotdb_cluster.wire.idl import SERVICES, thrift_directory
+from iotdb_cluster.protocol.wire.idl import SERVICES, thrift_directory
 from tests.nodes.rig import one_node
 
 pytestmark = pytest.mark.process

@@ -16,7 +16,7 @@ from influxdb_client_3 import Point as Point3
 from questdb.ingress import Sender, TimestampNanos
 
 from iotdb_cluster.client.session import Session
-from tests.gateway.rig import Http
+from tests.apps.gateway.rig import Http
 
 pytestmark = [pytest.mark.process, pytest.mark.filterwarnings("ignore::DeprecationWarning")]
 

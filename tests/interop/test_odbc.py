@@ -7,10 +7,10 @@ import pyodbc
 import pytest
 
 from iotdb_cluster.client.session import Session
+from tests.apps.standard_sql.engine.postgres import real_postgres
+from tests.apps.standard_sql.engine.rig import plain
+from tests.apps.standard_sql.port.rig import PRESS_ROWS, sql_port, write_works
 from tests.nodes.rig import IP, one_node
-from tests.standard_sql.engine.postgres import real_postgres
-from tests.standard_sql.engine.rig import plain
-from tests.standard_sql.port.rig import PRESS_ROWS, sql_port, write_works
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 

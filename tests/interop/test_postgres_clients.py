@@ -14,9 +14,9 @@ import sqlalchemy
 
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
 from iotdb_cluster.client.session import Session
+from tests.apps.standard_sql.port.rig import ENDLESS, PRESS_COLUMNS, PRESS_ROWS, write_works
 from tests.interop.current_clients import go, java
 from tests.interop.test_current_clients import TALK_S, talk
-from tests.standard_sql.port.rig import ENDLESS, PRESS_COLUMNS, PRESS_ROWS, write_works
 
 pytestmark = pytest.mark.process
 

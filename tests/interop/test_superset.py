@@ -11,9 +11,9 @@ from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_ope
 import pytest
 
 from iotdb_cluster.client.session import Session
+from tests.apps.standard_sql.port.rig import ENDLESS, PRESS_ROWS, START_MS, sql_port, write_works
 from tests.interop.current_clients import python_environment
 from tests.nodes.rig import IP, one_node, wait_for
-from tests.standard_sql.port.rig import ENDLESS, PRESS_ROWS, START_MS, sql_port, write_works
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(1_200)]
 

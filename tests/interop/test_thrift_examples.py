@@ -12,7 +12,7 @@ from tests.ports import own_network
 from tests.process.conftest import wait_for
 from tests.project.pages import PROJECT, Reader
 from tests.project.tagged_examples import tagged_examples
-from tests.rpc.rig import serving
+from tests.protocol.rpc.rig import serving
 
 # The first test of a language builds its example.
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]

@@ -12,13 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.controllers.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.controllers.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.metagroup.majorities import MajorityMissing, checked_change
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
-from iotdb_cluster.metagroup.majorities import MajorityMissing, checked_change
-from iotdb_cluster.partition.moves import MoveBook
-from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.roster import remove_node_payload, replicas_payload
+from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas_payload
+from iotdb_cluster.storage.partition.moves import MoveBook
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.membership import Membership
 

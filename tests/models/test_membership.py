@@ -6,13 +6,13 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.effects import Reply
+from iotdb_cluster.cluster.raft.events import Received
+from iotdb_cluster.cluster.raft.log import RaftLog
+from iotdb_cluster.cluster.raft.messages import AppendRequest, Verdict, VoteRequest
+from iotdb_cluster.cluster.raft.settings import RaftSettings
 from iotdb_cluster.errors import LogDiverged
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.effects import Reply
-from iotdb_cluster.raft.events import Received
-from iotdb_cluster.raft.log import RaftLog
-from iotdb_cluster.raft.messages import AppendRequest, Verdict, VoteRequest
-from iotdb_cluster.raft.settings import RaftSettings
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, NodeId
 from iotdb_cluster.types.membership import Membership

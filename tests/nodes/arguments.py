@@ -1,6 +1,6 @@
 """Arbitrary values for the arguments of Thrift methods."""
 
-from iotdb_cluster.wire.idl import Kind
+from iotdb_cluster.protocol.wire.idl import Kind
 
 NO_MATTER = 7
 

@@ -8,8 +8,8 @@ from typing import Any
 import thriftpy2
 from thriftpy2.rpc import make_client
 
+from iotdb_cluster.protocol.wire.idl import thrift_directory
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.idl import thrift_directory
 from tests.nodes.rig import PROTOCOLS, TIMEOUT_S, RunningNode
 
 IDL = thriftpy2.load(str(thrift_directory() / "client.thrift"), module_name="current_client_thrift")

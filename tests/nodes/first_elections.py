@@ -8,7 +8,7 @@ The simulator and the tests with real processes start their clusters without thi
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from iotdb_cluster.replication.raft_member import RaftMember
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
 
 HEARTBEATS_UNTIL_CAMPAIGN = 4
 """By then, the other members usually exist. If they do not, the usual timeouts elect a leader."""

@@ -21,20 +21,20 @@ from thriftpy2.transport import TCyFramedTransportFactory, TFramedTransportFacto
 
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.cluster_secrets import remember_secret
-from iotdb_cluster.node.process import NodeProcess
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.batches import decode_batch
-from iotdb_cluster.payloads.filters import encode_filter
-from iotdb_cluster.payloads.tables import TableLayout, decode_table
-from iotdb_cluster.rpc.handshake import Handshake, Side, new_nonce
-from iotdb_cluster.services.v2020.row_batches import node_codec
+from iotdb_cluster.protocol.payloads.batches import decode_batch
+from iotdb_cluster.protocol.payloads.filters import encode_filter
+from iotdb_cluster.protocol.payloads.tables import TableLayout, decode_table
+from iotdb_cluster.protocol.rpc.handshake import Handshake, Side, new_nonce
+from iotdb_cluster.protocol.wire.idl import thrift_directory
+from iotdb_cluster.server.node.process import NodeProcess
+from iotdb_cluster.server.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
-from iotdb_cluster.wire.idl import thrift_directory
 from tests.nodes.first_elections import early_first_elections
 from tests.ports import unused_ports
 
@@ -106,7 +106,7 @@ class RunningNode:
 
     def start(self, *, joins: bool = False) -> "RunningNode":
         """Let it run; raises what its start is refused with. With `joins`, it joins the cluster of its seed nodes."""
-        with patch("iotdb_cluster.node.process.node_codec", shared_codec):
+        with patch("iotdb_cluster.server.node.process.node_codec", shared_codec):
             process = NodeProcess(self.settings, joins=joins)
         serves = threading.Event()
         self._error = self.exit_status = None

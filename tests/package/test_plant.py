@@ -15,7 +15,7 @@ from itertools import pairwise
 
 import pytest
 
-from iotdb_cluster.backup.archive import open_archive
+from iotdb_cluster.apps.backup.archive import open_archive
 from tests.package.containers import network_of, wait_until
 from tests.package.sensors import DIRECT, PUBLISHED, START_MS
 from tests.project.pages import PROJECT

@@ -7,7 +7,7 @@ from iotdb_cluster.client.admin.calls import MetaClient, ask_report
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.payloads.tables import decode_table
+from iotdb_cluster.protocol.payloads.tables import decode_table
 
 GROUPS = tuple(f"root.s{number:02}" for number in range(8))
 

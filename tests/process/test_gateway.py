@@ -18,7 +18,7 @@ from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
 from iotdb_cluster.cli.local.single_node import DIRECTORY, conf_to_start
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import StartRefused
-from tests.gateway.rig import Http, gateway
+from tests.apps.gateway.rig import Http, gateway
 from tests.ports import unused_ports
 from tests.process.clusters import report_of
 from tests.process.conftest import COMMAND, home_with_free_ports, wait_for
@@ -136,7 +136,9 @@ def test_a_gateway_that_waits_for_the_end_of_its_input_stops_cleanly_at_a_signal
     ports = unused_ports()
     port = next(ports)
     options = ["--until-input-ends", f"--port={port}", f"--node={LOOPBACK}:{next(ports)}"]
-    with subprocess.Popen([sys.executable, "-m", "iotdb_cluster.gateway", *options], stdin=subprocess.PIPE) as process:
+    with subprocess.Popen(
+        [sys.executable, "-m", "iotdb_cluster.apps.gateway", *options], stdin=subprocess.PIPE
+    ) as process:
         wait_for(lambda: get(port, "/") == 200, "the gateway serves")
         process.terminate()
         assert 0 == process.wait(120)

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused
-from tests.mqtt.mosquitto import Mosquitto
+from tests.apps.mqtt.mosquitto import Mosquitto
 from tests.nodes.rig import free_ports
 from tests.process.clusters import leader_of_most
 from tests.process.conftest import COMMAND, wait_for

@@ -6,9 +6,9 @@ import pytest
 
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.types.formats import NEWEST_FORMAT
+from tests.apps.pipe.rig import SOURCE, TARGET, Command, Site, pipe_line, sending
 from tests.certificates import as_settings, issued
 from tests.nodes.rig import IP
-from tests.pipe.rig import SOURCE, TARGET, Command, Site, pipe_line, sending
 from tests.process.clusters import leader_of_most
 from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled
 

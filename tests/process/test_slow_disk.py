@@ -6,7 +6,7 @@ import os
 import pytest
 
 from iotdb_cluster.types.identity import address_text
-from tests.gateway.rig import gateway, metrics
+from tests.apps.gateway.rig import gateway, metrics
 from tests.process.clusters import address, all_written, has_settled, log_of
 from tests.process.conftest import wait_for
 

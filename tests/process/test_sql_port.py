@@ -14,16 +14,16 @@ import psutil
 import psycopg
 import pytest
 
+from iotdb_cluster.apps.standard_sql.confinement import NETWORK_VERSION, landlock_version
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.standard_sql.confinement import NETWORK_VERSION, landlock_version
 from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE
-from tests.gateway.rig import Http
+from tests.apps.gateway.rig import Http
+from tests.apps.standard_sql.port.rig import ENDLESS, Wire
 from tests.nodes.rig import one_node
 from tests.ports import unused_ports
 from tests.process.conftest import is_alive, wait_for
-from tests.standard_sql.port.rig import ENDLESS, Wire
 
 pytestmark = pytest.mark.process
 
@@ -33,7 +33,7 @@ def connect(node, **options):
 
 
 def sql_processes(node):
-    return [each for each in psutil.Process(node.pid).children() if "iotdb_cluster.standard_sql" in each.cmdline()]
+    return [each for each in psutil.Process(node.pid).children() if "iotdb_cluster.apps.standard_sql" in each.cmdline()]
 
 
 @pytest.mark.long
@@ -100,8 +100,8 @@ def test_another_node_lists_and_kills_a_query_also_after_a_crash_of_the_process(
 def test_an_idle_process_exits_and_the_next_connection_starts_another(tmp_path, monkeypatch):
     (tmp_path / "sitecustomize.py").write_text(
         "import sys\n"
-        "if 'iotdb_cluster.standard_sql' in sys.orig_argv:\n"
-        "    from iotdb_cluster.standard_sql.protocol import server\n"
+        "if 'iotdb_cluster.apps.standard_sql' in sys.orig_argv:\n"
+        "    from iotdb_cluster.apps.standard_sql.protocol import server\n"
         "    server.IDLE_S = 1.0\n"
     )
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
@@ -201,7 +201,7 @@ def test_the_port_survives_when_the_kernel_drops_its_entries_of_proc(tmp_path):
     with one_node(tmp_path) as node, socket.create_server((LOOPBACK, 0)) as listener, node_end, link:
         public = {item.name: getattr(node.settings, item.name) for item in fields(Settings) if item.repr}
         port = SimpleNamespace(pg_port=listener.getsockname()[1])
-        command = [sys.executable, "-m", "iotdb_cluster.standard_sql", str(listener.fileno()), str(link.fileno())]
+        command = [sys.executable, "-m", "iotdb_cluster.apps.standard_sql", str(listener.fileno()), str(link.fileno())]
         with subprocess.Popen(
             [*OWN_PROC, "bash", "-c", script, "bash", *command],
             env={**os.environ, SETTINGS_VARIABLE: json.dumps(public)},
@@ -225,7 +225,7 @@ def test_the_port_survives_when_the_kernel_drops_its_entries_of_proc(tmp_path):
 ATTEMPTS = """
 import json, os, socket, sys
 from pathlib import Path
-from iotdb_cluster.standard_sql.confinement import Rights, confine, library_paths
+from iotdb_cluster.apps.standard_sql.confinement import Rights, confine, library_paths
 
 directory, node_port, other_port, udp_port, version = Path(sys.argv[1]), *map(int, sys.argv[2:])
 confine(Rights(library_paths(), (directory / "spill",), node_port), version)

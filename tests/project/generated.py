@@ -11,18 +11,18 @@ from pathlib import Path
 import typer.main
 
 import iotdb_cluster
+from iotdb_cluster.apps.gateway.__main__ import app as gateway_command
+from iotdb_cluster.apps.gateway.monitoring import MEANINGS as METRICS
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.cli.plain_help import argument_name
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.gateway.__main__ import app as gateway_command
-from iotdb_cluster.gateway.monitoring import MEANINGS as METRICS
-from iotdb_cluster.node.config_text import UNITS, as_yaml
-from iotdb_cluster.services.current.status import CODES
+from iotdb_cluster.server.node.config_text import UNITS, as_yaml
+from iotdb_cluster.server.services.current.status import CODES
 from iotdb_cluster.settings import Section, Settings
-from tests.backup.conftest import Server
-from tests.gateway.rig import gateway
+from tests.apps.backup.conftest import Server
+from tests.apps.gateway.rig import gateway
 from tests.nodes.rig import new_nodes, running, wait_for
 from tests.project.pages import PROJECT
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.gateway.rig import Http
+from tests.apps.gateway.rig import Http
 from tests.ports import default_ports
 
 PROJECT = Path(__file__).resolve().parents[2]

@@ -24,12 +24,12 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from zoneinfo import ZoneInfo
 
+from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.standard_sql.engine import Engine, parse
+from tests.apps.standard_sql.engine.grafana import without_macros
 from tests.nodes.rig import wait_for
-from tests.standard_sql.engine.grafana import without_macros
 
 PROJECT = Path(__file__).resolve().parents[2]
 MANUAL = [PROJECT / "README.md", *sorted((PROJECT / "docs").glob("*.md"))]

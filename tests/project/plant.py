@@ -20,7 +20,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from iotdb_cluster.cli.local.installation import ROOT_VARIABLE
-from tests.mqtt.mosquitto import PROGRAM as MOSQUITTO
+from tests.apps.mqtt.mosquitto import PROGRAM as MOSQUITTO
 from tests.project.pages import PROJECT, Example, blocks_in, missing_line
 
 PATIENCE_S = 90

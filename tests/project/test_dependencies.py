@@ -13,7 +13,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from tests.gateway.rig import ROOT
+from tests.apps.gateway.rig import ROOT
 from tests.project.installing import PROJECT, build_wheel, install, local_node
 
 PACKAGE = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
@@ -66,7 +66,7 @@ def test_the_libraries_whose_changes_could_go_unnoticed_are_bound_to_tested_rele
 WITHOUT_PRIVATE_MODULE = """
 import sys, pyarrow.compute
 sys.modules["pyarrow._compute"] = None
-import iotdb_cluster.columns.texts
+import iotdb_cluster.storage.columns.texts
 """
 
 
@@ -109,7 +109,7 @@ with iotdb_cluster.Session("127.0.0.1:{client_port}") as session:
 # The FLOAT that is nearest to 0.1 is above it. NumPy 1 and 2 have different rules for mixed widths.
 MIXED_WIDTHS = """
 import numpy
-from iotdb_cluster.columns.filters import CompareOp, DataType, compare
+from iotdb_cluster.storage.columns.filters import CompareOp, DataType, compare
 print(compare(CompareOp.GT, numpy.array([0.1], "float32"), DataType.FLOAT, 0.1).tolist())
 """
 

@@ -8,7 +8,7 @@ from dataclasses import fields
 import pytest
 
 from bench.page import PAGE, as_page
-from iotdb_cluster.gateway.series_metrics import _SeriesCollector
+from iotdb_cluster.apps.gateway.series_metrics import _SeriesCollector
 from iotdb_cluster.settings import Settings
 from tests.project.generated import RARE_METRICS, commands, exposition, generated_files
 from tests.project.pages import INTERNALS, MANUAL, PROJECT, blocks_in

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.gateway.rig import gateway
+from tests.apps.gateway.rig import gateway
+from tests.apps.standard_sql.port.rig import sql_port
 from tests.nodes.rig import one_node
 from tests.project.pages import MANUAL, NODE, Reader, examples_of
-from tests.standard_sql.port.rig import sql_port
 
 ELSEWHERE = {"README.md", "deploy.md"}
 """The README and the deploy page start their own nodes: see tests/process/test_first_hour.py."""

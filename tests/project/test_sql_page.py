@@ -1,8 +1,8 @@
 """docs/sql.md names every function, and its examples mean the same in both dialects."""
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.query.functions.aggregates import AGGREGATES
-from iotdb_cluster.query.functions.scalars import SCALARS
+from iotdb_cluster.server.query.functions.aggregates import AGGREGATES
+from iotdb_cluster.server.query.functions.scalars import SCALARS
 from tests.nodes.rig import one_node
 from tests.project.pages import PROJECT, ZONE, cells, examples_of
 

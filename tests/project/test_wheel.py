@@ -31,7 +31,7 @@ def test_the_idl_travels_in_the_wheel(wheel):
 
 def test_a_node_runs_from_it_and_loads_nothing_that_only_people_and_the_gateway_need(bare_python, tmp_path):
     code = (
-        "import sys, iotdb_cluster.node.process, iotdb_cluster.wire.idl as idl;"
+        "import sys, iotdb_cluster.server.node.process, iotdb_cluster.protocol.wire.idl as idl;"
         "assert 'site-packages' in str(idl.thrift_directory()), idl.thrift_directory();"
         "unneeded = {'pandas', 'duckdb', 'matplotlib', 'typer', 'starlette', 'uvicorn'} & set(sys.modules);"
         "assert not unneeded, unneeded"

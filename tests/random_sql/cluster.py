@@ -12,7 +12,7 @@ from thriftpy2.thrift import TApplicationException, TException
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import fetch, request
 from tests.nodes.rig import RPC, LoggedIn, code, stock

@@ -14,7 +14,7 @@ from random import Random
 from typing import BinaryIO
 
 from iotdb_cluster.errors import StorageFailure
-from iotdb_cluster.logstore.paths import TEMPORARY_SUFFIX, checked_path
+from iotdb_cluster.storage.logstore.paths import TEMPORARY_SUFFIX, checked_path
 from iotdb_cluster.types.disk import Bytes
 
 

@@ -4,7 +4,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, PlanKind
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.scene import Scene

@@ -7,15 +7,15 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import Unsupported
-from iotdb_cluster.metagroup.continuous_queries import ContinuousQueries
-from iotdb_cluster.metagroup.continuous_query import ContinuousQuery
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.replication.group_client import GroupClient
-from iotdb_cluster.requests.continuous.run import ContinuousQueryRun
-from iotdb_cluster.requests.into.select_into import SelectInto
-from iotdb_cluster.timeseries.parquet import manifest
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.into.select_into import SelectInto
+from iotdb_cluster.storage.timeseries.parquet import manifest
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.formats import FORMAT_3
 from iotdb_cluster.types.patterns import overlap

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from iotdb_cluster.controllers import repair
-from iotdb_cluster.datagroup.flushing import Flusher
-from iotdb_cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode

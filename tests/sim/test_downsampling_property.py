@@ -8,12 +8,12 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.controllers.retention import pending_windows
+from iotdb_cluster.cluster.controllers.retention import pending_windows
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.errors import StatusCode
-from iotdb_cluster.metagroup.losses import LossCause
-from iotdb_cluster.query.functions import weighted
-from iotdb_cluster.requests.continuous import reach
-from iotdb_cluster.requests.continuous.results import NO_TIMES, ResultRules
+from iotdb_cluster.server.query.functions import weighted
+from iotdb_cluster.server.requests.continuous import reach
+from iotdb_cluster.server.requests.continuous.results import NO_TIMES, ResultRules
 from tests.random_sql import weighted_oracle
 from tests.random_sql.weighted_oracle import WeightedCall, agree
 from tests.sim.bugs.fit import FitCheck

@@ -9,21 +9,21 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.backup.sources import RunningCluster
+from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.client.admin.health import group_checks
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.controllers.moves.controller import MoveController
-from iotdb_cluster.controllers.purges import PurgeController
-from iotdb_cluster.datagroup import entries
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.controllers.moves.controller import MoveController
+from iotdb_cluster.cluster.controllers.purges import PurgeController
+from iotdb_cluster.cluster.datagroup import entries
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.generations import Dropped, Generations
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, SlotMoving
-from iotdb_cluster.metagroup.generations import Dropped, Generations
-from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.partition.moves import MoveStep
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.requests.databases import Databases
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.databases import Databases
+from iotdb_cluster.storage.partition.moves import MoveStep
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.bugs.fit import FitCheck

@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.retention.expiry import ExpiryController
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.requests.ttl_changes import TtlChanges
+from iotdb_cluster.cluster.controllers.retention.expiry import ExpiryController
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.ttl_changes import TtlChanges
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode
@@ -126,7 +126,9 @@ def test_a_time_to_live_that_is_lifted_while_the_leader_asks_for_the_time_delete
     node = leader.node
     over: list[Exception | None] = []
     leader.run(ExpiryController(node.context, node.cluster, node.groups).run(), lambda _, error: over.append(error))
-    with patch("iotdb_cluster.requests.databases.guarded_time_ns", AsyncMock(return_value=leader.clock.wall_ns())):
+    with patch(
+        "iotdb_cluster.server.requests.databases.guarded_time_ns", AsyncMock(return_value=leader.clock.wall_ns())
+    ):
         set_ttl(scene, scene.nodes[0], None)
     assert not over
     assert not has_expired(scene, old_ms)

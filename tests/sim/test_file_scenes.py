@@ -4,8 +4,8 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.timeseries.parquet.format import FileForm
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.storage.timeseries.parquet.format import FileForm
 from tests.sim.cluster.snapshot_scene import fault_of_snapshot_deletions
 from tests.sim.cluster.spread_scene import SpreadScene
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.datagroup import flushing
-from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.cluster.datagroup import flushing
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from tests.sim.cluster.oracle import Fate
 from tests.sim.cluster.scene import Scene
 

@@ -4,9 +4,9 @@ from collections import defaultdict
 
 import pytest
 
-from iotdb_cluster.datagroup import flushing
-from iotdb_cluster.timeseries.jobs.flush import FlushJob
-from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.cluster.datagroup import flushing
+from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.identity import EntryId
 from tests.sim.cluster.scene import Scene
 

@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.client.admin.status import merge_reports
-from iotdb_cluster.controllers import loop
-from iotdb_cluster.metagroup.entries import FormatChange
-from iotdb_cluster.rpc.nodes import introduction_struct
-from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.cluster.controllers import loop
+from iotdb_cluster.cluster.metagroup.entries import FormatChange
+from iotdb_cluster.protocol.rpc.nodes import introduction_struct
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, NEWEST_FORMAT
 from tests.sim.cluster.moving_scene import MovingScene

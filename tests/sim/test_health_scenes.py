@@ -10,14 +10,14 @@ from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers import repair
-from iotdb_cluster.datagroup.room import DiskRoom
-from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.datagroup.room import DiskRoom
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.raft.events import TransferLeadership
+from iotdb_cluster.cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.cluster.transfer.pull import RateLimit
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.pending import pause
-from iotdb_cluster.raft.events import TransferLeadership
-from iotdb_cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.transfer.pull import RateLimit
 from iotdb_cluster.types.identity import META_GROUP, address_text
 from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.report import Report

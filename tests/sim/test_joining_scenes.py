@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.requests.ingest import joining
+from iotdb_cluster.server.requests.ingest import joining
 from tests.sim.bugs.cluster.joining_bugs import BUGS
 from tests.sim.cluster.crowd import fault_of_crowds
 from tests.sim.hunt import hunt

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.metagroup.introductions import Introductions
-from iotdb_cluster.partition.moves import MoveStep
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL
+from iotdb_cluster.storage.partition.moves import MoveStep
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.introduction import Introduction
 from tests.sim.cluster.moving_scene import MovingScene

@@ -5,15 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.errors import Busy, RequestError, SlotMoving
-from iotdb_cluster.partition.moves import MoveStep
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.query.scan.slot_checks import check_held
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.query.scan.slot_checks import check_held
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.partition.moves import MoveStep
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.moving_scene import MINUTE_MS, MovingScene, fault_of_blocks
 from tests.sim.cluster.node import SimNode

@@ -5,13 +5,13 @@ import traceback
 
 import pytest
 
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.rpc.transport import Port
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.rpc.transport import Port
+from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.generations import OLD_GENERATION
 from iotdb_cluster.types.passwords import has_parameters, matches_secret
 from iotdb_cluster.types.plans import SetStorageGroupPlan
-from iotdb_cluster.wire import structs
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene
 

@@ -8,14 +8,14 @@ import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.controllers import purges
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.controllers import purges
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.generations import Generations
+from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import OutcomeUnknown, Unreachable
-from iotdb_cluster.metagroup.generations import Generations
-from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.replication.group_client import GroupClient
-from iotdb_cluster.requests import old_drop
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests import old_drop
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import InsertPlan, PlanKind

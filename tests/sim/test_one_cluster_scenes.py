@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.client.admin.status import merge_reports
-from iotdb_cluster.rpc.handshake import Greeting
+from iotdb_cluster.protocol.rpc.handshake import Greeting
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
 from tests.sim.cluster.moving_scene import MovingScene

@@ -10,10 +10,10 @@ from random import Random
 
 import pytest
 
-from iotdb_cluster.pipe import verification
-from iotdb_cluster.pipe.conflicts import Conflicts
-from iotdb_cluster.pipe.gaps import Gaps
-from iotdb_cluster.pipe.saved_values import LABELS_FILE, SavedValues
+from iotdb_cluster.apps.pipe import verification
+from iotdb_cluster.apps.pipe.conflicts import Conflicts
+from iotdb_cluster.apps.pipe.gaps import Gaps
+from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE, SavedValues
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.bugs.fit import FitCheck

@@ -4,18 +4,18 @@ from itertools import cycle
 
 import pytest
 
-from iotdb_cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.apps.pipe import agenda, schemas, sender, sweep
+from iotdb_cluster.apps.pipe.comparison import Comparison, Difference
+from iotdb_cluster.apps.pipe.conflicts import Conflicts
+from iotdb_cluster.apps.pipe.copier import Copier
+from iotdb_cluster.apps.pipe.lease import PipeLease
+from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.cluster.metagroup import pipes
+from iotdb_cluster.cluster.metagroup.losses import LossCause
+from iotdb_cluster.cluster.metagroup.pipe_steps import Resync
+from iotdb_cluster.cluster.metagroup.pipes import Pipes
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.metagroup import pipes
-from iotdb_cluster.metagroup.losses import LossCause
-from iotdb_cluster.metagroup.pipe_steps import Resync
-from iotdb_cluster.metagroup.pipes import Pipes
-from iotdb_cluster.pipe import agenda, schemas, sender, sweep
-from iotdb_cluster.pipe.comparison import Comparison, Difference
-from iotdb_cluster.pipe.conflicts import Conflicts
-from iotdb_cluster.pipe.copier import Copier
-from iotdb_cluster.pipe.lease import PipeLease
-from iotdb_cluster.requests.pipes import centre, edge
+from iotdb_cluster.server.requests.pipes import centre, edge
 from iotdb_cluster.types.backlog import Backlog
 from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.bugs.fit import FitCheck

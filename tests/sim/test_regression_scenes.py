@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.backup.stopped_nodes import StoppedNodes
+from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
+from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.logstore.disk import RealDisk
-from iotdb_cluster.logstore.journal_reader import read_journal
-from iotdb_cluster.raft.events import TransferLeadership
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.logstore.journal_reader import read_journal
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import META_GROUP
 from tests.sim.bugs.cluster.old_copy_bugs import BUGS

@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.controllers.moves import controller
+from iotdb_cluster.cluster.controllers.moves import controller
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.controllers import repair
-from iotdb_cluster.payloads.roster import replicas_payload
-from iotdb_cluster.replication.waiting import Proposal
+from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.replication.waiting import Proposal
+from iotdb_cluster.protocol.payloads.roster import replicas_payload
 from iotdb_cluster.types.identity import META_GROUP, NodeId
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.moving_scene import MovingScene

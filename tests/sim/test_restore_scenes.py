@@ -7,15 +7,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.backup import saved_rows
-from iotdb_cluster.backup.archive import open_archive
-from iotdb_cluster.backup.backups import back_up
-from iotdb_cluster.backup.restores import Restorer
-from iotdb_cluster.backup.sources import RunningCluster
+from iotdb_cluster.apps.backup import saved_rows
+from iotdb_cluster.apps.backup.archive import open_archive
+from iotdb_cluster.apps.backup.backups import back_up
+from iotdb_cluster.apps.backup.restores import Restorer
+from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.client.statuses import is_transient, typed
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
-from iotdb_cluster.metagroup.state import MetaState
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.moving_scene import MovingScene
 

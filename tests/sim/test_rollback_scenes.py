@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from iotdb_cluster.backup.stopped_nodes import StoppedNodes
+from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.errors import MetadataRefused
-from iotdb_cluster.logstore.disk import RealDisk
+from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.types.buckets import BUCKETS
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.rollback_scene import (

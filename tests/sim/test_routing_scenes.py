@@ -6,22 +6,22 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from iotdb_cluster.controllers.replicas import ReplicaController
+from iotdb_cluster.cluster.controllers.replicas import ReplicaController
+from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.errors import RequestError, SlotMoving, StatusCode
-from iotdb_cluster.query.context import QueryContext, QueryTooLong
-from iotdb_cluster.query.fragments.service import Fragments
-from iotdb_cluster.replication.runtime import unknown_group
-from iotdb_cluster.requests.clients import Clients
-from iotdb_cluster.requests.ingest.layout import blocks_of_plans
-from iotdb_cluster.requests.sessions import Login, Session
-from iotdb_cluster.requests.writes import row_plan
-from iotdb_cluster.services.current.writes import CurrentWriteService
+from iotdb_cluster.protocol.wire import structs_v3
+from iotdb_cluster.protocol.wire.codec import Codec
+from iotdb_cluster.server.query.context import QueryContext, QueryTooLong
+from iotdb_cluster.server.query.fragments.service import Fragments
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.requests.ingest.layout import blocks_of_plans
+from iotdb_cluster.server.requests.sessions import Login, Session
+from iotdb_cluster.server.requests.writes import row_plan
+from iotdb_cluster.server.services.current.writes import CurrentWriteService
 from iotdb_cluster.sql.rules import CURRENT, PLAIN_2020
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire import structs_v3
-from iotdb_cluster.wire.codec import Codec
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.point_query import PointQuery
 

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.datagroup import snapshots
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.snapshots import SnapshotSender
+from iotdb_cluster.cluster.datagroup import snapshots
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotSender
 from iotdb_cluster.errors import DiskNearlyFull
-from iotdb_cluster.timeseries.jobs.flush import Job
+from iotdb_cluster.storage.timeseries.jobs.flush import Job
 from tests.sim.cluster.scene import Scene
 
 pytestmark = pytest.mark.slow

@@ -8,16 +8,16 @@ from unittest.mock import AsyncMock, patch
 import numpy as np
 import pytest
 
-from iotdb_cluster.columns.blocks import DeviceRows, block_of
-from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.controllers.moves.controller import MoveController
-from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
-from iotdb_cluster.partition import placement
-from iotdb_cluster.partition.moves import Decision, MoveStep
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.moves import MetaStep
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.cluster.controllers.moves.controller import MoveController
+from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.protocol.payloads.moves import MetaStep
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.partition import placement
+from iotdb_cluster.storage.partition.moves import Decision, MoveStep
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.entries import PLAN_FORMATS
 from iotdb_cluster.types.formats import FORMAT_2

@@ -6,17 +6,17 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers.retention.continuous_queries import ContinuousQueryController
-from iotdb_cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
+from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup import continuous_queries
+from iotdb_cluster.cluster.metagroup.losses import LossCause
 from iotdb_cluster.errors import StatusCode, Unsupported
-from iotdb_cluster.metagroup import continuous_queries
-from iotdb_cluster.metagroup.losses import LossCause
 from iotdb_cluster.pending import pause
-from iotdb_cluster.requests.continuous.guarded_expiry import GuardedExpiries
-from iotdb_cluster.requests.continuous.run import ContinuousQueryRun
-from iotdb_cluster.requests.ingest.layout import blocks_of_rows
-from iotdb_cluster.requests.ttl_changes import TtlChanges
-from iotdb_cluster.timeseries import state
+from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.ingest.layout import blocks_of_rows
+from iotdb_cluster.server.requests.ttl_changes import TtlChanges
+from iotdb_cluster.storage.timeseries import state
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.plans import SetTtlPlan
 from tests.sim.bugs.fit import FitCheck

@@ -4,9 +4,9 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.backup.saved_rows import runs_in
+from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.errors import Unsupported
-from iotdb_cluster.requests.widening import Widening
+from iotdb_cluster.server.requests.widening import Widening
 from iotdb_cluster.types.formats import FORMAT_6
 from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM
 from tests.sim.cluster.backup_calls import BackupCalls
@@ -64,7 +64,7 @@ def test_a_widening_at_any_call_of_a_round_loses_nothing(side, calls):
 
 @pytest.mark.parametrize("obstacle", ["integer", "release"])
 def test_a_centre_that_cannot_follow_is_named_and_holds_the_expiry(obstacle, monkeypatch):
-    monkeypatch.setattr("iotdb_cluster.pipe.schemas.ASK_AGAIN_S", 30)
+    monkeypatch.setattr("iotdb_cluster.apps.pipe.schemas.ASK_AGAIN_S", 30)
     sites = piped(Site(TARGET, seed="centre", old_format=FORMAT_6 if obstacle == "release" else None))
     sites.centre.put(LEVEL, [1], ODD if obstacle == "integer" else 1)
     widen(sites.edge, f"{SOURCE}.{LEVEL}")

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft import effects as fx
-from iotdb_cluster.raft import events as ev
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.messages import (
+from iotdb_cluster.cluster.raft import effects as fx
+from iotdb_cluster.cluster.raft import events as ev
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.messages import (
     Answer,
     AppendRequest,
     Heartbeat,

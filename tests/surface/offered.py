@@ -23,14 +23,14 @@ import typer.main
 
 import iotdb_cluster
 from iotdb_cluster import errors
+from iotdb_cluster.apps.gateway.monitoring import MEANINGS
 from iotdb_cluster.client.admin.health.checks import CHECKS
 from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.status import CopyStatus, MoveStatus
-from iotdb_cluster.gateway.monitoring import MEANINGS
 from iotdb_cluster.types import report
 from iotdb_cluster.types.schema import DataType
-from tests.backup.conftest import Server
-from tests.gateway.rig import ROOT, Answer, Http
+from tests.apps.backup.conftest import Server
+from tests.apps.gateway.rig import ROOT, Answer, Http
 from tests.project import generated
 from tests.project.installing import local_node
 

@@ -4,11 +4,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.errors import WARNING, BlockMustBeSplit, ErrorKind, NoReplica, SlotMoving
-from iotdb_cluster.query.context import QueryTooLong
-from iotdb_cluster.query.scan.slot_checks import check_held
-from iotdb_cluster.replication.runtime import unknown_group
-from iotdb_cluster.services.peers.error_kinds import kind_to_send, typed_error
+from iotdb_cluster.server.query.context import QueryTooLong
+from iotdb_cluster.server.query.scan.slot_checks import check_held
+from iotdb_cluster.server.services.peers.error_kinds import kind_to_send, typed_error
 from iotdb_cluster.types import old_wording
 from iotdb_cluster.types.block import must_be_divided
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5

@@ -2,8 +2,8 @@
 
 import json
 
-from iotdb_cluster.rpc.caller import ThriftClient
-from iotdb_cluster.wire import structs
+from iotdb_cluster.protocol.rpc.caller import ThriftClient
+from iotdb_cluster.protocol.wire import structs
 from tests.nodes.sql_player import Decoded
 
 LISTS = ("SHOW STORAGE GROUP", "SHOW TIMESERIES", "SHOW ALL TTL", "LIST USER", "LIST ROLE")

@@ -3,7 +3,7 @@
 import json
 import tarfile
 
-from iotdb_cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.scene import Scene
 from tests.upgrade.content import as_printed_now, content

@@ -1,7 +1,7 @@
 """Opens the stores of fixtures."""
 
-from iotdb_cluster.timeseries.settings import StoreSettings
-from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.store import GroupStore
 
 FIXTURE = "format1-one-files-stopped"
 

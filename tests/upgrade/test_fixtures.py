@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from iotdb_cluster.types.formats import NEWEST_FORMAT
-from tests.backup.conftest import Server
+from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
 from tests.sim.conftest import no_garbage_collection
 from tests.upgrade.content import content_at

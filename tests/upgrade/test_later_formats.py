@@ -8,12 +8,12 @@ from typer.testing import CliRunner
 
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.metagroup.entries import FormatChange
+from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.errors import ReleaseTooOld, RequestError, UnreadableEntry
-from iotdb_cluster.logstore import identity, segment, snapshots
-from iotdb_cluster.metagroup.entries import FormatChange
-from iotdb_cluster.metagroup.member import plan_of
-from iotdb_cluster.timeseries.parquet import writer
-from iotdb_cluster.timeseries.parquet.format import FORMAT_KEY, footer_texts
+from iotdb_cluster.storage.logstore import identity, segment, snapshots
+from iotdb_cluster.storage.timeseries.parquet import writer
+from iotdb_cluster.storage.timeseries.parquet.format import FORMAT_KEY, footer_texts
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.sim.cluster.scene import Scene

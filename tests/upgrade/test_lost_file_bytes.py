@@ -1,11 +1,11 @@
 """The bytes of `Feature.LOST_FILES`, which no fixture has, because only damage writes them. Never change them."""
 
-from iotdb_cluster.metagroup.pipe_steps import SourceDamaged, read_pipe_step
-from iotdb_cluster.metagroup.snapshot import decode_state, encode_state
-from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.payloads.backlogs import encode_database_changes, read_database_changes
-from iotdb_cluster.payloads.reader import read_all
-from iotdb_cluster.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.cluster.metagroup.pipe_steps import SourceDamaged, read_pipe_step
+from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.protocol.payloads.backlogs import encode_database_changes, read_database_changes
+from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.types.backlog import Backlog, Span
 from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
 

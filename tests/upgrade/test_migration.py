@@ -7,14 +7,14 @@ import pytest
 import structlog
 from structlog.testing import capture_logs
 
-from iotdb_cluster.controllers.startup.format_1 import has_format_1
+from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1
 from iotdb_cluster.errors import Corruption, StartRefused
-from iotdb_cluster.logstore.group_log import RecoveredGroup
-from iotdb_cluster.logstore.identity import IdentityStore
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.timeseries.jobs.check import damage_in, set_aside
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, load_manifest
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
+from iotdb_cluster.storage.logstore.identity import IdentityStore
+from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest, load_manifest
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState
 from iotdb_cluster.types.plans import CreateTimeseriesPlan, DeletePlan, SetStorageGroupPlan

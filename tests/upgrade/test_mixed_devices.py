@@ -5,7 +5,7 @@ import pytest
 
 from iotdb_cluster import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.query.scan.series_runs import FEW_SERIES
+from iotdb_cluster.server.query.scan.series_runs import FEW_SERIES
 from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature
 from tests.process.conftest import wait_for
 from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled

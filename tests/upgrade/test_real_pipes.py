@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from iotdb_cluster.types.formats import FORMAT_6, NEWEST_FORMAT
-from tests.pipe.rig import SOURCE, TARGET, Site, pipe_line
+from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
 from tests.process.conftest import wait_for
 from tests.sim.cluster.two_sites import saved_points
 from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled

@@ -14,7 +14,7 @@ import pytest
 from iotdb_cluster import Session
 from iotdb_cluster.types.formats import FORMAT_6, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
-from tests.pipe.rig import SOURCE, TARGET, Site, pipe_line
+from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
 from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
 from tests.upgrade.content import as_printed_now, content_at

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable
 from types import FrameType
 
-from iotdb_cluster.node.cluster_node import ClusterNode
+from iotdb_cluster.server.node.cluster_node import ClusterNode
 from tests.counting import without_garbage_collection
 from tests.sim.cluster import calls, peers, scheduler
 

@@ -11,15 +11,15 @@ from dataclasses import replace
 from random import Random
 from unittest.mock import patch
 
-from iotdb_cluster.logstore.journal import Journal
-from iotdb_cluster.replication.runtime import Runtime
-from iotdb_cluster.requests.clients import Clients
-from iotdb_cluster.services.current.record_batches import current_codec
-from iotdb_cluster.services.methods import current_client_service
+from iotdb_cluster.cluster.replication.runtime import Runtime
+from iotdb_cluster.protocol.wire import structs_v3
+from iotdb_cluster.protocol.wire.idl import STRUCTS
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.services.current.record_batches import current_codec
+from iotdb_cluster.server.services.methods import current_client_service
+from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.wire import structs_v3
-from iotdb_cluster.wire.idl import STRUCTS
 from tests.sim.cluster.calls import Endpoint, SimConnection
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.network import Weather

@@ -7,12 +7,12 @@ from functools import partial
 from random import Random
 from typing import Any, NamedTuple
 
-from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.wire import structs_v3
+from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.block import Block, NumberColumns
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire import structs_v3
-from iotdb_cluster.wire.idl import STRUCTS
 
 ROWS, FIELDS = 1_000, 10
 FLEET = 1_200

@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, RequestError
-from tests.pipe.rig import SOURCE, Site
+from tests.apps.pipe.rig import SOURCE, Site
 from tests.process.clusters import report_of
 from tests.process.conftest import wait_for
 from tests.process.small_disks import OTHER_FILE, fill

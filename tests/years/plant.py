@@ -7,8 +7,8 @@ from random import Random
 
 import psutil
 
-from iotdb_cluster.timeseries.parquet.manifest import Manifest
-from tests.pipe.rig import SOURCE, TARGET, Site
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from tests.apps.pipe.rig import SOURCE, TARGET, Site
 from tests.process.conftest import wait_for
 
 HOUR_MS = 3_600_000

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
-from tests.pipe.rig import pipe_line, sending
+from tests.apps.pipe.rig import pipe_line, sending
 from tests.process.conftest import wait_for
 from tests.process.small_disks import running_on_small_disks
 from tests.years import faults

@@ -22,13 +22,13 @@ from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalR
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
-from iotdb_cluster.logstore.disk import LOCK_FILE, RealDisk, is_in_use
-from iotdb_cluster.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
-from iotdb_cluster.network.dialer import redirect
-from iotdb_cluster.network.listening_socket import bound_socket
-from iotdb_cluster.network.local_node import known_members, members_text, own_redirects
-from iotdb_cluster.node.config import load, sql_port_notice
+from iotdb_cluster.protocol.network.dialer import redirect
+from iotdb_cluster.protocol.network.listening_socket import bound_socket
+from iotdb_cluster.protocol.network.local_node import known_members, members_text, own_redirects
+from iotdb_cluster.server.node.config import load, sql_port_notice
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
 from iotdb_cluster.system.new_files import make_directories, sync_directory
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.report import Report

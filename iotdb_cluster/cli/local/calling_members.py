@@ -10,17 +10,17 @@ from iotdb_cluster.client.cluster_secrets import remember_configuration, tls_for
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import Fault, NotReady, RequestError
-from iotdb_cluster.node.certificates import node_certificates
-from iotdb_cluster.rpc.caller import ThriftClient, shared_codec
-from iotdb_cluster.rpc.dispatch import Access, Method, Service
-from iotdb_cluster.rpc.frames import TransportLimits
-from iotdb_cluster.rpc.handshake import Greeting
-from iotdb_cluster.rpc.listener import ThriftServer
-from iotdb_cluster.rpc.nodes import node_of
+from iotdb_cluster.protocol.rpc.caller import ThriftClient, shared_codec
+from iotdb_cluster.protocol.rpc.dispatch import Access, Method, Service
+from iotdb_cluster.protocol.rpc.frames import TransportLimits
+from iotdb_cluster.protocol.rpc.handshake import Greeting
+from iotdb_cluster.protocol.rpc.listener import ThriftServer
+from iotdb_cluster.protocol.rpc.nodes import node_of
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.settings import Settings, is_callable_address
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.wire import structs
 
 CALLERS_MAX_COUNT = 64
 """Anybody may send `hello`. Members that find no room call again."""

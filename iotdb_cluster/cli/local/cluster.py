@@ -26,12 +26,12 @@ from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
-from iotdb_cluster.logstore.disk import RealDisk
-from iotdb_cluster.logstore.identity import IdentityStore
-from iotdb_cluster.node import gateway
-from iotdb_cluster.node.config import load
-from iotdb_cluster.rpc.listener import is_outgoing
+from iotdb_cluster.protocol.rpc.listener import is_outgoing
+from iotdb_cluster.server.node import gateway
+from iotdb_cluster.server.node.config import load
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.system.new_files import make_directories, write_file
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.wording import counted

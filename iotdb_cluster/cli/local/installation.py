@@ -14,8 +14,8 @@ from iotdb_cluster.cli.local.systemd_units import (
     unit_text,
 )
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.network.listening_socket import bound_socket
-from iotdb_cluster.node.config import files_in, load
+from iotdb_cluster.protocol.network.listening_socket import bound_socket
+from iotdb_cluster.server.node.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import make_directories, sync_directory, write_file
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from iotdb_cluster.cli.local.cluster import SECRET_FILE, LocalNode, remembered_nodes, secret_of
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import CommandRefused, StartRefused
-from iotdb_cluster.logstore.disk import LOCK_FILE, is_in_use
-from iotdb_cluster.node.config import load
+from iotdb_cluster.server.node.config import load
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 
 
 def note_cluster(directory: Path) -> None:

@@ -13,8 +13,8 @@ from iotdb_cluster.client.admin.status import ClusterStatus, examine_cluster
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.logstore.disk import LOCK_FILE, is_in_use
-from iotdb_cluster.node.config import load
+from iotdb_cluster.server.node.config import load
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.types.identity import address_text
 
 POLL_S = 1.0

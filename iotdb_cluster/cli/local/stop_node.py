@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.logstore.disk import LOCK_FILE, is_in_use
-from iotdb_cluster.node.config import PID_FILE, load
+from iotdb_cluster.server.node.config import PID_FILE, load
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 
 STOP_TIMEOUT_S = 60.0
 POLL_S = 0.05

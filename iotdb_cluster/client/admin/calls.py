@@ -17,12 +17,12 @@ from iotdb_cluster.errors import (
     StatusCode,
     TlsFailed,
 )
-from iotdb_cluster.rpc.caller import ThriftClient
-from iotdb_cluster.rpc.handshake import Greeting
+from iotdb_cluster.protocol.rpc.caller import ThriftClient
+from iotdb_cluster.protocol.rpc.handshake import Greeting
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.identity import LogIndex, NodeId, address_text
 from iotdb_cluster.types.report import Report
-from iotdb_cluster.wire import structs
-from iotdb_cluster.wire.codec import ApplicationError
 
 META_SERVICE = "MetaExtension"
 DATA_SERVICE = "DataExtension"

@@ -13,8 +13,8 @@ import pyarrow.compute as pc
 from numpy.typing import ArrayLike, NDArray
 
 from iotdb_cluster.client.tables.local_times import utc_times_in_order
-from iotdb_cluster.columns.mistaken_units import UNITS_NS, mistaken_units
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, mistaken_units
 from iotdb_cluster.types.paths import stored_node
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType

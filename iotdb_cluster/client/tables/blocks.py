@@ -10,10 +10,10 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.arrow import Table, arrow_table, columns_of, times_of, type_name_of
-from iotdb_cluster.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
-from iotdb_cluster.columns.frames import Column
-from iotdb_cluster.columns.values import NATIVE, Times, object_array
 from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, Positions, block_of
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.values import NATIVE, Times, object_array
 from iotdb_cluster.types.block import Block
 from iotdb_cluster.types.paths import check_device, node_of, stored_node, stored_path
 from iotdb_cluster.types.precision import Precision

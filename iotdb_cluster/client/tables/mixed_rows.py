@@ -12,9 +12,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.client.tables.blocks import BLOCK_BYTES, TableBlock
-from iotdb_cluster.columns.blocks import ENDS, Positions, packed, packed_texts
-from iotdb_cluster.columns.frames import last_of_equal
-from iotdb_cluster.columns.values import NATIVE, TIME
+from iotdb_cluster.storage.columns.blocks import ENDS, Positions, packed, packed_texts
+from iotdb_cluster.storage.columns.frames import last_of_equal
+from iotdb_cluster.storage.columns.values import NATIVE, TIME
 from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, NumberColumns, Packed
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Properties
 

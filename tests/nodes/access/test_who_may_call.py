@@ -3,11 +3,11 @@
 import pytest
 
 from iotdb_cluster.errors import NotAuthenticated, RemoteError
-from iotdb_cluster.requests.sessions import NotLoggedIn
-from iotdb_cluster.rpc.caller import ThriftClient
-from iotdb_cluster.rpc.dispatch import Access
+from iotdb_cluster.protocol.rpc.caller import ThriftClient
+from iotdb_cluster.protocol.rpc.dispatch import Access
+from iotdb_cluster.protocol.wire.idl import SERVICES
+from iotdb_cluster.server.requests.sessions import NotLoggedIn
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.wire.idl import SERVICES
 from tests.nodes.arguments import anything
 from tests.nodes.rig import IDL, code, logged_in, one_node, prove, refused, stock
 

@@ -5,19 +5,19 @@ import struct
 import pytest
 
 from iotdb_cluster.errors import RemoteError
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.batches import decode_batch
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.payloads.schemas import decode_schemas
-from iotdb_cluster.rpc.caller import ThriftClient
+from iotdb_cluster.protocol.payloads.batches import decode_batch
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.schemas import decode_schemas
+from iotdb_cluster.protocol.rpc.caller import ThriftClient
+from iotdb_cluster.protocol.wire.header import Protocol
+from iotdb_cluster.protocol.wire.idl import SERVICES, STRUCTS
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.header import Protocol
-from iotdb_cluster.wire.idl import SERVICES, STRUCTS
 from tests.nodes.rig import CLUSTER, PROTOCOLS, RPC, LoggedIn, code, node_of, query, refused, stock, stranger, struct_of
-from tests.payloads.by_hand import decode_scalar, encode_entry
+from tests.protocol.payloads.by_hand import decode_scalar, encode_entry
 
 NOT_YET = {
     "executeStatement", "executeQueryStatement", "executeUpdateStatement", "executeBatchStatement", "fetchResults",

@@ -11,8 +11,8 @@ import pytest
 from thriftpy2.thrift import TApplicationException
 
 from iotdb_cluster.errors import RemoteError
+from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.codec import Codec
 from tests.nodes.rig import (
     CLUSTER,
     LoggedIn,
@@ -28,8 +28,8 @@ from tests.nodes.rig import (
     struct_of,
     wait_for,
 )
-from tests.wire.by_hand import I32, I64, LIST, STRING, STRUCT, field, i32, i64, insert_fields, message, string
-from tests.wire.by_hand import node as own_bytes
+from tests.protocol.wire.by_hand import I32, I64, LIST, STRING, STRUCT, field, i32, i64, insert_fields, message, string
+from tests.protocol.wire.by_hand import node as own_bytes
 
 FRAME_MAX = 1024 * 1024
 SHORT_MS = 250

@@ -5,11 +5,11 @@ import struct
 
 import pytest
 
-from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.requests.statements import executor
+from iotdb_cluster.protocol.wire.structs_v3 import INTERFACE
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.requests.statements import executor
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.schema import LogicalType
-from iotdb_cluster.wire.structs_v3 import INTERFACE
 from tests.nodes.arguments import anything
 from tests.nodes.current_client import (
     BOOLEAN,

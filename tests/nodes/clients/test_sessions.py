@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from iotdb_cluster.requests import clients, logins
+from iotdb_cluster.server.requests import clients, logins
 from iotdb_cluster.types.passwords import matches_secret
 from tests.nodes.rig import RPC, code, logged_in, said, stock, wait_for
 

@@ -4,9 +4,9 @@ import struct
 
 import pytest
 
-from iotdb_cluster.datagroup import room
-from iotdb_cluster.logstore.disk import RealDisk
-from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.cluster.datagroup import room
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.types.plans import DeletePlan, InsertPlan
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.current_client import IDL, INT64, current_session, packed_value

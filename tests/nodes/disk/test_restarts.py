@@ -10,9 +10,9 @@ from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Corruption, StartRefused
-from iotdb_cluster.logstore.snapshots import META_SNAPSHOT_FILE
-from iotdb_cluster.node.cluster_node import ClusterNode
-from iotdb_cluster.partition.slots import slot_of
+from iotdb_cluster.server.node.cluster_node import ClusterNode
+from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE
+from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.rig import (
     CLUSTER,
@@ -264,7 +264,7 @@ def test_the_unit_of_times_is_that_of_the_bootstrap_whatever_a_node_is_set_to_la
 
 
 def test_a_clean_stop_flushes_a_few_points(tmp_path, monkeypatch):
-    monkeypatch.setattr("iotdb_cluster.node.cluster_node.FLUSH_AT_STOP_MS", 60_000)
+    monkeypatch.setattr("iotdb_cluster.server.node.cluster_node.FLUSH_AT_STOP_MS", 60_000)
     with one_node(tmp_path, flush_interval_s=3_600) as node, Session([node.client_address]) as session:
         session.insert_row("root.a.d", 1, ["s"], [1.5])
         assert not list(node.directory.glob("data/*/root.a/*.parquet"))

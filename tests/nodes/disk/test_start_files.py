@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.controllers import repair, start_files
-from tests.backup.conftest import Server, command, fill_plant
+from iotdb_cluster.cluster.controllers import repair, start_files
+from tests.apps.backup.conftest import Server, command, fill_plant
 from tests.damage.faults import cut, flip, remove
 from tests.nodes.rig import one_node, running, wait_for
 
@@ -21,7 +21,7 @@ def frequent_checks(monkeypatch):
 @pytest.fixture
 def server(tmp_path, monkeypatch):
     """A node with each kind of file, and with series and points that only its log has."""
-    monkeypatch.setattr("iotdb_cluster.datagroup.flushing.FOLD_DELAY_MS", 10**12)
+    monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.FOLD_DELAY_MS", 10**12)
     with one_node(tmp_path, log_keep_entries=16) as node:
         server = Server(node.client_address, node)
         server.sql(*(f"SET TTL TO root.other.** {days}d" for days in range(1, 17)))
@@ -67,7 +67,7 @@ def test_the_periodic_check_finds_each_file_and_reports_it(frequent_checks, serv
 def test_a_stopping_node_checks_its_files_once_more(server, monkeypatch):
     monkeypatch.setattr(repair, "LAST_CHECK_MS", 60_000)
     for name in ("STOP_TIMEOUT_S", "STOP_ALL_S"):
-        monkeypatch.setattr(f"iotdb_cluster.node.process.{name}", 50)
+        monkeypatch.setattr(f"iotdb_cluster.server.node.process.{name}", 50)
     for pattern in FILES:
         damage(server, pattern, flip)
     assert_survives_a_restart(server)

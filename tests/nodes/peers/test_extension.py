@@ -4,10 +4,10 @@ import pytest
 from thriftpy2.thrift import TApplicationException
 
 from iotdb_cluster.errors import ErrorKind
-from iotdb_cluster.payloads.generations import of_generations
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.payloads.snapshots import encode_data_snapshot
-from iotdb_cluster.requests.ingest.layout import blocks_of_plans
+from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.snapshots import encode_data_snapshot
+from iotdb_cluster.server.requests.ingest.layout import blocks_of_plans
 from iotdb_cluster.types.plans import BlockPlan, CreateTimeseriesPlan, DeletePlan, InsertPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
 from iotdb_cluster.types.snapshots import DataSnapshot

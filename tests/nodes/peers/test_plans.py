@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.plans import (
     CreateTimeseriesPlan,
     DeletePlan,

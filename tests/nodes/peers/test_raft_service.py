@@ -18,7 +18,7 @@ from tests.nodes.rig import (
     struct_of,
     wait_for,
 )
-from tests.payloads.by_hand import encode_entry
+from tests.protocol.payloads.by_hand import encode_entry
 from tests.stalls import repeated_if_stalled
 
 AGREE, MISMATCH, NO_TABLE, META_STALE, LEADER_ONLINE, NOT_IN_GROUP = -1, -2, -4, -7, -8, -11

@@ -6,8 +6,8 @@ from contextlib import ExitStack
 import pytest
 from thriftpy2.thrift import TApplicationException
 
-from iotdb_cluster.payloads.filters import encode_filter
-from iotdb_cluster.payloads.schemas import decode_schemas
+from iotdb_cluster.protocol.payloads.filters import encode_filter
+from iotdb_cluster.protocol.payloads.schemas import decode_schemas
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, GroupByWindows, Not, Or, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.conftest import FETCH_SIZE
@@ -26,7 +26,7 @@ from tests.nodes.rig import (
     struct_of,
     wait_for,
 )
-from tests.payloads.by_hand import decode_scalar
+from tests.protocol.payloads.by_hand import decode_scalar
 
 VALUES = {
     DataType.BOOLEAN: ["true", "false", "true", "true"],

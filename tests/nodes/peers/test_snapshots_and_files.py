@@ -5,8 +5,8 @@ import io
 import pyarrow.parquet
 import pytest
 
-from iotdb_cluster.partition.slots import SLOT_COUNT, slot_of
-from iotdb_cluster.services.peers.raft import READ_FILE_MAX_BYTES
+from iotdb_cluster.server.services.peers.raft import READ_FILE_MAX_BYTES
+from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.rig import (
     CLUSTER,
@@ -22,7 +22,7 @@ from tests.nodes.rig import (
     struct_of,
     wait_for,
 )
-from tests.payloads.by_hand import decode_file_snapshot
+from tests.protocol.payloads.by_hand import decode_file_snapshot
 
 PART_BYTES = 1_000
 

@@ -8,10 +8,10 @@ from thriftpy2.protocol import TBinaryProtocolFactory, TCompactProtocolFactory, 
 from thriftpy2.rpc import make_client
 
 from iotdb_cluster.errors import RemoteError
+from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.codec import Codec
 from tests.nodes.rig import CLUSTER, fetched, one_node, prove, query, refused, stock
-from tests.wire.by_hand import LIST, STRING, STRUCT, field, i32, message
+from tests.protocol.wire.by_hand import LIST, STRING, STRUCT, field, i32, message
 
 SECRET = "known to the nodes of this test"
 PROTOCOLS = {

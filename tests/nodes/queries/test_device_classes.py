@@ -12,10 +12,10 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.query.plan import class_binder, device_aggregates
-from iotdb_cluster.query.plan.binder import Binder
-from iotdb_cluster.query.plan.class_binder import ClassBinder
-from iotdb_cluster.query.scan import devices as device_scans
+from iotdb_cluster.server.query.plan import class_binder, device_aggregates
+from iotdb_cluster.server.query.plan.binder import Binder
+from iotdb_cluster.server.query.plan.class_binder import ClassBinder
+from iotdb_cluster.server.query.scan import devices as device_scans
 from tests.nodes.asking import rows
 
 HOUR = 3_600_000

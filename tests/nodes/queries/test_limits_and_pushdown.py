@@ -7,11 +7,11 @@ import time
 import pytest
 
 from iotdb_cluster.errors import RemoteError
-from iotdb_cluster.query.scan.sources import LocalRows
-from iotdb_cluster.query.show.series_rows import SeriesRows
-from iotdb_cluster.timeseries.parquet.reader import FileReader
+from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.server.query.scan.sources import LocalRows
+from iotdb_cluster.server.query.show.series_rows import SeriesRows
+from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.codec import ApplicationError
 from tests.nodes.asking import ask, do, fetch, request
 from tests.nodes.current_client import current_session
 from tests.nodes.rig import RPC, code, logged_in, one_node, spread_names, stock, wait_for

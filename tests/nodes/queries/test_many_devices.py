@@ -9,18 +9,18 @@ import pytest
 
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.columns import scan_progress
+from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import RequestError, SlotMoving, Unsupported, ValueRefused
-from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.query.plan import by_device, planner
-from iotdb_cluster.query.scan import devices as device_scans
-from iotdb_cluster.query.scan import listings, series_runs, sources
+from iotdb_cluster.server.query.plan import by_device, planner
+from iotdb_cluster.server.query.scan import devices as device_scans
+from iotdb_cluster.server.query.scan import listings, series_runs, sources
+from iotdb_cluster.storage.columns import scan_progress
 from iotdb_cluster.types.devices import DeviceKind, DeviceScan, MeasurementTest, RowChoice, RowLimit
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_6
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType, LogicalType
 from tests.nodes.asking import rows
-from tests.timeseries.scan_oracle import check_answer, rows_in, with_random_clauses
+from tests.storage.timeseries.scan_oracle import check_answer, rows_in, with_random_clauses
 
 DEVICES = 24
 

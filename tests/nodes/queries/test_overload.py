@@ -10,9 +10,9 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown, Overloaded, RemoteError, RequestError
-from iotdb_cluster.query import context
-from iotdb_cluster.requests.into import select_into
-from iotdb_cluster.requests.statements import heavy_statements
+from iotdb_cluster.server.query import context
+from iotdb_cluster.server.requests.into import select_into
+from iotdb_cluster.server.requests.statements import heavy_statements
 from iotdb_cluster.system import admission
 from iotdb_cluster.system.frame_budget import Share
 from iotdb_cluster.system.places import Places
@@ -289,7 +289,7 @@ def test_an_into_that_has_begun_finishes_without_its_client(node, root, monkeypa
 
     monkeypatch.setattr(select_into.SelectInto, "write", write_after_departure)
     monkeypatch.setattr(select_into, "PAGE_ROWS", 2)
-    monkeypatch.setattr("iotdb_cluster.query.scan.sources.BATCH_ROWS", 2)
+    monkeypatch.setattr("iotdb_cluster.server.query.scan.sources.BATCH_ROWS", 2)
     monkeypatch.setattr(context, "CLIENT_CHECK_MS", 0)
     with current_session(node) as leaving:
         send(leaving, "SELECT s INTO root.busy.copy(s) FROM root.busy.d")

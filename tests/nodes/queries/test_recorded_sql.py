@@ -6,7 +6,7 @@ from itertools import cycle
 
 import pytest
 
-from iotdb_cluster.query.scan import reverse_scan, sources
+from iotdb_cluster.server.query.scan import reverse_scan, sources
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import DIRECTORY, REFUSED, answer_of, comparable, recorded
 from tests.nodes.rig import CALM, new_nodes, one_node, running

@@ -5,8 +5,8 @@ import struct
 import pytest
 
 from iotdb_cluster.errors import NoLeader
-from iotdb_cluster.payloads.filters import encode_filter
-from iotdb_cluster.services.peers.fragments import RemoteFragments
+from iotdb_cluster.protocol.payloads.filters import encode_filter
+from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.schema import DataType
@@ -154,8 +154,8 @@ def test_every_node_lists_the_same_schema(trio, devices, monkeypatch, can_list):
 def test_select_last_in_parts_has_the_same_rows(trio, devices, monkeypatch, rest):
     asked = [f"SELECT LAST d.* FROM root.* {rest}"]
     at_once = at_every_node(trio, asked)
-    monkeypatch.setattr("iotdb_cluster.query.scan.series_runs.FEW_SERIES", 5)
-    monkeypatch.setattr("iotdb_cluster.query.scan.series_runs.BATCH_SERIES", 5)
-    monkeypatch.setattr("iotdb_cluster.query.plan.scope_binder.MAX_MATCHES", 5)
+    monkeypatch.setattr("iotdb_cluster.server.query.scan.series_runs.FEW_SERIES", 5)
+    monkeypatch.setattr("iotdb_cluster.server.query.scan.series_runs.BATCH_SERIES", 5)
+    monkeypatch.setattr("iotdb_cluster.server.query.plan.scope_binder.MAX_MATCHES", 5)
     assert at_once == at_every_node(trio, asked)
     assert len(at_once[0][0][2]) >= 7

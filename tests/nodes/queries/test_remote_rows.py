@@ -5,11 +5,11 @@ import struct
 import pytest
 
 from iotdb_cluster.errors import NoLeader
-from iotdb_cluster.query.predicates import AllOf, AnyOf, Never, TimeTest, ValueTest, time_test
-from iotdb_cluster.query.remote.condition_bytes import encode_condition
-from iotdb_cluster.query.scan import sources
-from iotdb_cluster.query.scan.row_scan import SERIES_OF_A_CALL
-from iotdb_cluster.services.peers.fragments import RemoteFragments
+from iotdb_cluster.server.query.predicates import AllOf, AnyOf, Never, TimeTest, ValueTest, time_test
+from iotdb_cluster.server.query.remote.condition_bytes import encode_condition
+from iotdb_cluster.server.query.scan import sources
+from iotdb_cluster.server.query.scan.row_scan import SERIES_OF_A_CALL
+from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, at_every_node, fetch, request

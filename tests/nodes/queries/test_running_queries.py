@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.query.scan import sources
+from iotdb_cluster.server.query.scan import sources
 from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature
 from tests.nodes.asking import ask
 from tests.nodes.current_client import FLOAT, IDL, INT32, TEXT, V0_13, CurrentSession, current_session

@@ -9,8 +9,8 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.query.aggregate import weighted
-from iotdb_cluster.query.scan import devices as device_scans
+from iotdb_cluster.server.query.aggregate import weighted
+from iotdb_cluster.server.query.scan import devices as device_scans
 from tests.nodes.asking import rows
 from tests.nodes.queries.sensor import HOUR, MINUTE, SECOND, Sensor
 from tests.random_sql.weighted_oracle import Stretch, WeightedCall, agree

@@ -4,8 +4,8 @@ import struct
 
 import pytest
 
-from iotdb_cluster.query.functions.partial_aggregates import PartialAggregates
-from iotdb_cluster.query.functions.windows import BLOCK_CELLS
+from iotdb_cluster.server.query.functions.partial_aggregates import PartialAggregates
+from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import ask, do
 from tests.nodes.rig import code, logged_in, spread_names

@@ -6,10 +6,10 @@ import time
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.controllers.retention import continuous_queries
+from iotdb_cluster.cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.query.plan import scope_binder
-from iotdb_cluster.requests.continuous import guarded_expiry, parts, reads
+from iotdb_cluster.server.query.plan import scope_binder
+from iotdb_cluster.server.requests.continuous import guarded_expiry, parts, reads
 from tests.nodes.asking import becomes, rows
 from tests.nodes.current_client import current_session
 from tests.nodes.recorded_sql import answer_of

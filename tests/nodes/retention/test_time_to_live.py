@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import StatusError
-from iotdb_cluster.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, ExpirePlan, InsertPlan, SetStorageGroupPlan, SetTtlPlan
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.rig import CLUSTER, code, members_of, one_node, read, running, said, stock, wait_for

@@ -7,8 +7,8 @@ from pyarrow import csv
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RowsRefused, StatusCode
-from iotdb_cluster.requests.ingest.router import Router
-from tests.backup.conftest import Server
+from iotdb_cluster.server.requests.ingest.router import Router
+from tests.apps.backup.conftest import Server
 
 pytestmark = pytest.mark.slow
 

@@ -4,15 +4,15 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
+from iotdb_cluster.apps.pipe import pace
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.pace import Pace, Timer
+from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.client import logins
+from iotdb_cluster.cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.errors import Unreachable
-from iotdb_cluster.metagroup.pipe import PipeOptions
-from iotdb_cluster.pipe import pace
-from iotdb_cluster.pipe.client import PipeClient
-from iotdb_cluster.pipe.pace import Pace, Timer
-from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.rpc.caller import ThriftClient
-from tests.pipe.rig import SOURCE, Site, site
+from iotdb_cluster.protocol.rpc.caller import ThriftClient
+from tests.apps.pipe.rig import SOURCE, Site, site
 
 pytestmark = pytest.mark.slow
 

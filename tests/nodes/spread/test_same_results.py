@@ -9,22 +9,22 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.controllers.retention import continuous_queries
+from iotdb_cluster.cluster.controllers.retention import continuous_queries
 from iotdb_cluster.errors import RequestError, SlotMoving
-from iotdb_cluster.partition.moves import MoveStep
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.payloads.moves import in_slots
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.payloads.scalars import encode_value
-from iotdb_cluster.payloads.schemas import decode_schemas
 from iotdb_cluster.pending import drive
-from iotdb_cluster.query.fragments.service import Fragments
-from iotdb_cluster.query.remote.calls import SeriesRequest
-from iotdb_cluster.query.remote.listing_bytes import encode_listing
-from iotdb_cluster.query.scan import listings, routes, series_runs
-from iotdb_cluster.query.scan.sources import Sources
-from iotdb_cluster.requests.writes import row_plan
-from iotdb_cluster.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.protocol.payloads.moves import in_slots
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.scalars import encode_value
+from iotdb_cluster.protocol.payloads.schemas import decode_schemas
+from iotdb_cluster.server.query.fragments.service import Fragments
+from iotdb_cluster.server.query.remote.calls import SeriesRequest
+from iotdb_cluster.server.query.remote.listing_bytes import encode_listing
+from iotdb_cluster.server.query.scan import listings, routes, series_runs
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.requests.writes import row_plan
+from iotdb_cluster.storage.partition.moves import MoveStep
+from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.schema import DataType
 from tests.nodes import rig

@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.calls import ask_current_report, ask_health
 from iotdb_cluster.client.admin.series import SeriesReader
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from tests.backup.conftest import Server, command
+from tests.apps.backup.conftest import Server, command
 from tests.nodes.rig import logged_in, wait_for
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.requests.into import changes
+from iotdb_cluster.server.requests.into import changes
 from iotdb_cluster.types.identity import address_text
 from tests.nodes.current_client import current_session
 from tests.nodes.rig import one_node

@@ -6,9 +6,9 @@ import pytest
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.errors import NoLeader, RequestError
-from iotdb_cluster.requests.ingest.layout import RowBlocks
-from iotdb_cluster.requests.into import select_into
-from iotdb_cluster.requests.writes import Writes
+from iotdb_cluster.server.requests.ingest.layout import RowBlocks
+from iotdb_cluster.server.requests.into import select_into
+from iotdb_cluster.server.requests.writes import Writes
 from tests.nodes.current_client import CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
 from tests.nodes.rig import one_node

@@ -4,10 +4,10 @@ import pytest
 
 from iotdb_cluster import Session
 from iotdb_cluster.errors import NoLeader, RowsRefused
-from iotdb_cluster.requests.ingest.literals import LiteralRows
-from iotdb_cluster.requests.statements import executor
-from iotdb_cluster.requests.statements.heavy_statements import value_count_of
-from iotdb_cluster.requests.statements.inserts import InsertStatements
+from iotdb_cluster.server.requests.ingest.literals import LiteralRows
+from iotdb_cluster.server.requests.statements import executor
+from iotdb_cluster.server.requests.statements.heavy_statements import value_count_of
+from iotdb_cluster.server.requests.statements.inserts import InsertStatements
 
 
 def insert(database, time, value):

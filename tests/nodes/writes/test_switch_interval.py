@@ -7,7 +7,7 @@ import pytest
 
 from bench import writers
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.rpc.dispatch import Service
+from iotdb_cluster.protocol.rpc.dispatch import Service
 from iotdb_cluster.system import switch_interval
 from iotdb_cluster.system.switch_interval import SHORT_INTERVAL_S, USUAL_INTERVAL_S
 from tests.nodes.rig import one_node

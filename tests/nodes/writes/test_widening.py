@@ -7,11 +7,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.query.plan.planner import QueryPlanner
-from iotdb_cluster.requests.widening import Widening
-from iotdb_cluster.timeseries.read.device_scan import DeviceScanner
+from iotdb_cluster.server.query.plan.planner import QueryPlanner
+from iotdb_cluster.server.requests.widening import Widening
+from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from tests.nodes.asking import rows
 
 pytestmark = pytest.mark.slow

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.raft.replication import Leadership
+from iotdb_cluster.cluster.raft.replication import Leadership
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.hunt import all_hunts

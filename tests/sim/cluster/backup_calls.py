@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
-from iotdb_cluster.backup.archive import BackupGeneration, open_archive
-from iotdb_cluster.backup.backups import back_up
-from iotdb_cluster.backup.restores import Restorer
-from iotdb_cluster.backup.sources import RunningCluster
+from iotdb_cluster.apps.backup.archive import BackupGeneration, open_archive
+from iotdb_cluster.apps.backup.backups import back_up
+from iotdb_cluster.apps.backup.restores import Restorer
+from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.client.statuses import typed
 from iotdb_cluster.errors import RemoteError
 from tests.sim.cluster.scene import Scene

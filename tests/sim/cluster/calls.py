@@ -18,8 +18,8 @@ from iotdb_cluster.errors import (
     RequestError,
     Unreachable,
 )
-from iotdb_cluster.rpc.dispatch import Service
-from iotdb_cluster.wire.codec import ApplicationError, Codec
+from iotdb_cluster.protocol.rpc.dispatch import Service
+from iotdb_cluster.protocol.wire.codec import ApplicationError, Codec
 from tests.sim.cluster.network import Network, Place
 from tests.sim.cluster.scheduler import Act
 

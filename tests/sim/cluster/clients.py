@@ -9,30 +9,30 @@ from random import Random
 from typing import Any
 
 from iotdb_cluster.client.pages import decode_rows
-from iotdb_cluster.columns.blocks import block_of
 from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
-from iotdb_cluster.payloads.batches import decode_batch
-from iotdb_cluster.payloads.blocks import decode_positions
-from iotdb_cluster.payloads.filters import encode_filter
-from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.rpc.nodes import node_struct
-from iotdb_cluster.services.convert import status
+from iotdb_cluster.protocol.payloads.batches import decode_batch
+from iotdb_cluster.protocol.payloads.blocks import decode_positions
+from iotdb_cluster.protocol.payloads.filters import encode_filter
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.rpc.nodes import node_struct
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.idl import STRUCTS
+from iotdb_cluster.server.services.convert import status
+from iotdb_cluster.storage.columns.blocks import block_of
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockPlan
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, V2020_WRITES, WriteRules
-from iotdb_cluster.wire import structs
-from iotdb_cluster.wire.idl import STRUCTS
-from tests.payloads.by_hand import decode_scalar
+from tests.protocol.payloads.by_hand import decode_scalar
 from tests.sim.cluster.calls import Caller, Connection
 from tests.sim.cluster.oracle import Attempt, Fate, Key, Oracle, Reading, Series, Summary
 from tests.sim.cluster.scheduler import MS, Act, Scheduler, Task
 from tests.sim.cluster.trace import Trace
 from tests.sim.linearizability import ABSENT
-from tests.timeseries.timeseries_model import device_rows
+from tests.storage.timeseries.timeseries_model import device_rows
 
 CLIENT_PORT = 55560
 DATA_PORT = 40010

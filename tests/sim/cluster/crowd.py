@@ -6,7 +6,7 @@ from random import Random
 
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.wire.idl import STRUCTS
+from iotdb_cluster.protocol.wire.idl import STRUCTS
 from tests.sim.cluster.clients import Client, text_of, value_of
 from tests.sim.cluster.oracle import Attempt, Key
 from tests.sim.cluster.spread_scene import SpreadScene

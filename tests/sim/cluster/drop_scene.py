@@ -6,8 +6,8 @@ from itertools import count
 from typing import Any
 from unittest.mock import patch
 
-from iotdb_cluster.payloads.plans import encode_plan
 from iotdb_cluster.pending import Pending
+from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan

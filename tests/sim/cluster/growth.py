@@ -5,20 +5,20 @@ from dataclasses import replace
 from random import Random
 from typing import Any
 
-from iotdb_cluster.controllers.moves.move_files import MoveSettings
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.snapshot import encode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL, REJECT
 from iotdb_cluster.errors import StatusCode
-from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.metagroup.snapshot import encode_state
-from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.partition.placement import Placement
-from iotdb_cluster.partition.roster import Roster
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.partition.table import PartitionTable
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL, REJECT
-from iotdb_cluster.rpc.handshake import Greeting
-from iotdb_cluster.rpc.nodes import node_struct
+from iotdb_cluster.protocol.rpc.handshake import Greeting
+from iotdb_cluster.protocol.rpc.nodes import node_struct
+from iotdb_cluster.storage.partition.placement import Placement
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
 from tests.sim.cluster.changes import CHANGE_TIMEOUTS, ChangeCheck

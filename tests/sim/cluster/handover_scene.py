@@ -5,9 +5,9 @@ from contextlib import ExitStack, contextmanager
 from itertools import cycle, pairwise
 from random import Random
 
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.events import TransferLeadership
 from iotdb_cluster.errors import StatusCode
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.events import TransferLeadership
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.moving_scene import MovingScene

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Any
 
-from iotdb_cluster.controllers.moves.move_files import MoveSettings
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.partition.moves import MoveRecord
-from iotdb_cluster.payloads.moves import MetaStep, install_in, progress_payload
-from iotdb_cluster.payloads.plans import encode_plan
-from iotdb_cluster.replication.waiting import Proposal
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.replication.waiting import Proposal
+from iotdb_cluster.protocol.payloads.moves import MetaStep, install_in, progress_payload
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.storage.partition.moves import MoveRecord
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
 from tests.sim.cluster.node import SimNode

@@ -7,9 +7,9 @@ from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING
 
-from iotdb_cluster.partition.moves import Move, MoveStep
-from iotdb_cluster.payloads.moves import Intent, MetaStep, progress_payload, read_meta_step, read_step
-from iotdb_cluster.payloads.reader import read_all
+from iotdb_cluster.protocol.payloads.moves import Intent, MetaStep, progress_payload, read_meta_step, read_step
+from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.storage.partition.moves import Move, MoveStep
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
 from tests.sim.cluster.node import SimNode

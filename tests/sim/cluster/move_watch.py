@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from iotdb_cluster.datagroup.installs import digest_of
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.installs import digest_of
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.partition.moves import (
+from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, read_step
+from iotdb_cluster.storage.partition.moves import (
     DROPPED_AFTER,
     SERVING_AFTER,
     Adoption,
@@ -14,14 +15,13 @@ from iotdb_cluster.partition.moves import (
     MoveBook,
     MoveStep,
 )
-from iotdb_cluster.payloads.moves import GroupStep, install_in, read_step
-from iotdb_cluster.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.timeseries.parquet.manifest import Manifest, load_manifest
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest, load_manifest
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Slot
-from tests.timeseries.content_hash import content_hash, series_hash
+from tests.storage.timeseries.content_hash import content_hash, series_hash
 
 DECISION_BEFORE = {
     MoveStep.OPEN: Decision.FLIPPED,

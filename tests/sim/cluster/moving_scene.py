@@ -5,15 +5,15 @@ from contextlib import contextmanager
 from typing import Any
 from unittest.mock import Mock
 
-from iotdb_cluster.controllers.moves.move_files import MoveSettings
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.partition.moves import MoveStep
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.requests.sessions import Login, Session
-from iotdb_cluster.requests.statements.executor import Statements
+from iotdb_cluster.server.requests.sessions import Login, Session
+from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.storage.partition.moves import MoveStep
+from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.identity import GroupId, Node
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.growth import SPARES, Growing

@@ -8,28 +8,28 @@ from random import Random
 from typing import Any, NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.controllers import repair
-from iotdb_cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.cluster.replication.runtime import Runtime, Steppable
 from iotdb_cluster.errors import ClusterError, Fault
-from iotdb_cluster.logstore.segment import segment_name
-from iotdb_cluster.logstore.settings import JournalSettings
-from iotdb_cluster.logstore.trial import TRIAL_FILE
-from iotdb_cluster.node.cluster_node import ClusterNode
-from iotdb_cluster.node.process import CALLS_TIMEOUT_S, GRACE_S
 from iotdb_cluster.pending import pause
-from iotdb_cluster.replication.raft_member import RaftMember
-from iotdb_cluster.replication.runtime import Runtime, Steppable
-from iotdb_cluster.requests.clients import Clients
-from iotdb_cluster.services.backups import BackupService
-from iotdb_cluster.services.devices import DeviceService
-from iotdb_cluster.services.methods import client_service, data_service, meta_service
-from iotdb_cluster.services.pipes import PipeService
-from iotdb_cluster.services.v2020.client import ClientService
+from iotdb_cluster.protocol.wire.codec import Codec
+from iotdb_cluster.server.node.cluster_node import ClusterNode
+from iotdb_cluster.server.node.process import CALLS_TIMEOUT_S, GRACE_S
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.services.backups import BackupService
+from iotdb_cluster.server.services.devices import DeviceService
+from iotdb_cluster.server.services.methods import client_service, data_service, meta_service
+from iotdb_cluster.server.services.pipes import PipeService
+from iotdb_cluster.server.services.v2020.client import ClientService
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.logstore.segment import segment_name
+from iotdb_cluster.storage.logstore.settings import JournalSettings
+from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.passwords import OLD_COST, Hasher
-from iotdb_cluster.wire.codec import Codec
 from tests.sim.cluster.calls import Caller, Endpoint
 from tests.sim.cluster.knobs import Knobs
 from tests.sim.cluster.network import Network, Place

@@ -4,11 +4,11 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
 from iotdb_cluster.errors import NotAuthenticated, Unreachable
-from iotdb_cluster.metagroup.introductions import Introductions
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.rpc.handshake import Greeting
-from iotdb_cluster.rpc.transport import Invocation, Lane, Port
+from iotdb_cluster.protocol.rpc.handshake import Greeting
+from iotdb_cluster.protocol.rpc.transport import Invocation, Lane, Port
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
 from tests.sim.cluster.calls import Caller, Connection, OnDone

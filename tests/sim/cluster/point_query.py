@@ -3,11 +3,11 @@
 from collections.abc import Coroutine, Sequence
 from typing import Any
 
-from iotdb_cluster.query.context import QueryContext
-from iotdb_cluster.query.scan.catalog import CatalogReader
-from iotdb_cluster.query.scan.row_scan import scan_rows
-from iotdb_cluster.query.scan.sources import Sources
-from iotdb_cluster.query.selection import Catalog, KnownSeries
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.query.scan.row_scan import scan_rows
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.selection import Catalog, KnownSeries
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.scene import Scene
 

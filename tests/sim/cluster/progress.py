@@ -6,8 +6,8 @@ The idea is that of the liveness mode of TigerBeetle's simulator.
 from random import Random
 from typing import TYPE_CHECKING
 
-from iotdb_cluster.replication.raft_member import RaftMember
-from iotdb_cluster.replication.waiting import Proposal
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.cluster.replication.waiting import Proposal
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex
 from tests.sim.cluster.minority import is_running, is_slow

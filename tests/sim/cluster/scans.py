@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import pairwise
 
-from iotdb_cluster.columns.device_pages import DevicePage
 from iotdb_cluster.errors import StatusCode
-from iotdb_cluster.payloads.devices import decode_page
+from iotdb_cluster.protocol.payloads.devices import decode_page
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.wire import structs
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.oracle import Reading, Summary
 

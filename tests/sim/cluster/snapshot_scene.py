@@ -2,8 +2,8 @@
 
 from unittest.mock import patch
 
-from iotdb_cluster.datagroup.flushing import AWAITED_FACTOR
-from iotdb_cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.flushing import AWAITED_FACTOR
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.world import Violated
 

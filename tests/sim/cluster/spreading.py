@@ -7,13 +7,13 @@ from random import Random
 from typing import Any
 
 from iotdb_cluster.errors import RequestError, StatusCode, Unreachable
-from iotdb_cluster.partition.placement import ALL_GROUPS
+from iotdb_cluster.protocol.wire.idl import STRUCTS
+from iotdb_cluster.storage.partition.placement import ALL_GROUPS
 from iotdb_cluster.types.buckets import AUTO_GROUPS
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.idl import STRUCTS
 from tests.sim.cluster.clients import Client
 from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.knobs import Knobs
@@ -22,7 +22,7 @@ from tests.sim.cluster.nemesis import Ending, Nemesis
 from tests.sim.cluster.node import SimNode
 from tests.sim.cluster.oracle import Key
 from tests.sim.cluster.scheduler import MS
-from tests.timeseries.content_hash import content_hash
+from tests.storage.timeseries.content_hash import content_hash
 
 LIMITS = (ALL_GROUPS, AUTO_GROUPS, 1, 1, 2, 3)
 

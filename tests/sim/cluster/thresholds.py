@@ -5,13 +5,13 @@ from contextlib import ExitStack, contextmanager
 from random import Random
 from unittest.mock import patch
 
-from iotdb_cluster.columns import runs
-from iotdb_cluster.query import result_bytes
-from iotdb_cluster.query.aggregate import local_aggregator
-from iotdb_cluster.query.functions import windows
-from iotdb_cluster.query.plan import by_device, class_binder, planner
-from iotdb_cluster.query.scan import devices, row_scan, series_runs, store_pages
-from iotdb_cluster.timeseries.read import chunks
+from iotdb_cluster.server.query import result_bytes
+from iotdb_cluster.server.query.aggregate import local_aggregator
+from iotdb_cluster.server.query.functions import windows
+from iotdb_cluster.server.query.plan import by_device, class_binder, planner
+from iotdb_cluster.server.query.scan import devices, row_scan, series_runs, store_pages
+from iotdb_cluster.storage.columns import runs
+from iotdb_cluster.storage.timeseries.read import chunks
 
 THRESHOLDS = (
     (local_aggregator, "MANY"),

@@ -8,17 +8,17 @@ from unittest.mock import patch
 
 import pyarrow.parquet
 
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.pace import Pace, Timer
+from iotdb_cluster.apps.pipe.saved_values import SavedValues
+from iotdb_cluster.apps.pipe.sender import PipeSender
+from iotdb_cluster.apps.pipe.verification import Verification
 from iotdb_cluster.client import logins
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.failover import Failover
+from iotdb_cluster.cluster.metagroup.pipe import PipeOptions
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
-from iotdb_cluster.metagroup.pipe import PipeOptions
-from iotdb_cluster.pipe.client import PipeClient
-from iotdb_cluster.pipe.pace import Pace, Timer
-from iotdb_cluster.pipe.saved_values import SavedValues
-from iotdb_cluster.pipe.sender import PipeSender
-from iotdb_cluster.pipe.verification import Verification
 from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.cluster.clients import CLIENT_PORT
 from tests.sim.cluster.query_scene import QueryScene

@@ -8,16 +8,16 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from iotdb_cluster.controllers.startup.group_maker import log_of
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.logstore.group_log import RecoveredGroup
-from iotdb_cluster.logstore.journal import Journal
-from iotdb_cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.controllers.startup.group_maker import log_of
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.raft.effects import Effect, Reply, SaveEntries, SaveHardState, SaveSnapshotPoint, Send
+from iotdb_cluster.cluster.raft.events import Event, Received, SnapshotInstalled
+from iotdb_cluster.cluster.raft.messages import Message
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.raft.effects import Effect, Reply, SaveEntries, SaveHardState, SaveSnapshotPoint, Send
-from iotdb_cluster.raft.events import Event, Received, SnapshotInstalled
-from iotdb_cluster.raft.messages import Message
-from iotdb_cluster.replication.raft_member import RaftMember
+from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
+from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import (

@@ -6,8 +6,8 @@ from random import Random
 from typing import Any
 
 from iotdb_cluster.errors import StatusCode
+from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.wire.idl import STRUCTS
 from tests.sim.cluster.clients import NO_EFFECT, Client, packed
 from tests.sim.cluster.growth import MovingWorld
 from tests.sim.cluster.spreading import OWN_CLIENT

@@ -4,11 +4,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.partition.moves import SERVING_AFTER, GroupSlots, MoveStep
-from iotdb_cluster.partition.table import PartitionTable
-from iotdb_cluster.payloads.generations import named_generations
-from iotdb_cluster.payloads.moves import GroupStep, named_slots, read_adoption, read_step
-from iotdb_cluster.payloads.plans import decode_plan
+from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots, read_adoption, read_step
+from iotdb_cluster.protocol.payloads.plans import decode_plan
+from iotdb_cluster.storage.partition.moves import SERVING_AFTER, GroupSlots, MoveStep
+from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry, EntryKind
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, Slot
 from iotdb_cluster.types.patterns import Pattern
@@ -16,7 +16,7 @@ from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, DeletePlan, Inse
 from tests.sim.cluster.clients import Space
 from tests.sim.cluster.oracle import Attempt, Fate, Key, Oracle
 from tests.sim.cluster.watch import GroupWatch
-from tests.timeseries.timeseries_model import rows_in
+from tests.storage.timeseries.timeseries_model import rows_in
 
 
 def written_cells(plan: Plan, space: Space) -> Iterator[tuple[Key, object]]:

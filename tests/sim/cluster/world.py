@@ -11,21 +11,21 @@ from random import Random
 
 import structlog
 
-from iotdb_cluster.controllers.loop import IDLE_CHECK_MS
-from iotdb_cluster.controllers.reachability import ROUND_MS
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.metagroup.snapshot import encode_state
-from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.rpc.transport import Port
-from iotdb_cluster.services.v2020.row_batches import node_codec
+from iotdb_cluster.cluster.controllers.loop import IDLE_CHECK_MS
+from iotdb_cluster.cluster.controllers.reachability import ROUND_MS
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.snapshot import encode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.protocol.rpc.transport import Port
+from iotdb_cluster.protocol.wire.codec import Codec
+from iotdb_cluster.protocol.wire.limits import Limits
+from iotdb_cluster.server.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
 from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.wire.codec import Codec
-from iotdb_cluster.wire.limits import Limits
 from tests.sim.cluster.calls import Caller
 from tests.sim.cluster.clients import TYPES, Client, Space, Surroundings
 from tests.sim.cluster.knobs import FIGHT_TIMEOUTS, Knobs, draw_knobs

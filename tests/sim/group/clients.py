@@ -2,8 +2,8 @@
 
 from random import Random
 
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.events import ChangeMembership, ContextChanged, Propose, ReadIndex, TransferLeadership
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.events import ChangeMembership, ContextChanged, Propose, ReadIndex, TransferLeadership
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import EntryId, NodeId
 from iotdb_cluster.types.membership import Membership

@@ -4,8 +4,8 @@ from copy import copy
 from random import Random
 from typing import Self
 
-from iotdb_cluster.raft.effects import SaveEntries, SaveHardState, SaveSnapshotPoint
-from iotdb_cluster.raft.log import RaftLog
+from iotdb_cluster.cluster.raft.effects import SaveEntries, SaveHardState, SaveSnapshotPoint
+from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftMark, LogIndex

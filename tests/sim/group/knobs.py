@@ -6,7 +6,7 @@ With fixed knobs figure 8 of the Raft paper once survived 1,200 seeds; with draw
 from dataclasses import dataclass
 from random import Random
 
-from iotdb_cluster.raft.settings import RaftSettings
+from iotdb_cluster.cluster.raft.settings import RaftSettings
 from iotdb_cluster.types.identity import NodeId
 
 ELECTION_TIMEOUTS = 20

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from iotdb_cluster.raft.messages import VoteRequest
+from iotdb_cluster.cluster.raft.messages import VoteRequest
 from iotdb_cluster.types.identity import BEFORE_FIRST, NodeId
 from tests.sim.group.network import Call
 from tests.sim.group.node import SimulatedNode

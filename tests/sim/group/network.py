@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from random import Random
 
-from iotdb_cluster.raft.events import Answered, CallFailed, Event
-from iotdb_cluster.raft.messages import Answer, Message
+from iotdb_cluster.cluster.raft.events import Answered, CallFailed, Event
+from iotdb_cluster.cluster.raft.messages import Answer, Message
 from iotdb_cluster.types.identity import NodeId
 from tests.sim.group.clock import Clock
 from tests.sim.group.knobs import Weather

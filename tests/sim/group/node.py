@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.effects import (
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.effects import (
     Accepted,
     Committed,
     Effect,
@@ -22,7 +22,7 @@ from iotdb_cluster.raft.effects import (
     Send,
     SendSnapshot,
 )
-from iotdb_cluster.raft.events import (
+from iotdb_cluster.cluster.raft.events import (
     Compact,
     ContextChanged,
     Event,

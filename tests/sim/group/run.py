@@ -4,8 +4,8 @@ import gc
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.errors import LogDiverged
-from iotdb_cluster.raft.core import Raft
 from iotdb_cluster.types.identity import NodeId
 from tests.sim.group.clients import Clients, Operator, write
 from tests.sim.group.nemesis import Nemesis

@@ -4,9 +4,9 @@ from collections.abc import Callable
 from hashlib import blake2b
 from random import Random
 
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.effects import Committed, Effect, PeerDiverged, PeerRegressed, Role, RoleChanged
-from iotdb_cluster.raft.events import Event, Received, SnapshotSent
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.effects import Committed, Effect, PeerDiverged, PeerRegressed, Role, RoleChanged
+from iotdb_cluster.cluster.raft.events import Event, Received, SnapshotSent
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership

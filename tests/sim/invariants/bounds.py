@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import Send
-from iotdb_cluster.raft.events import Propose
-from iotdb_cluster.raft.messages import AppendRequest
+from iotdb_cluster.cluster.raft.effects import Send
+from iotdb_cluster.cluster.raft.events import Propose
+from iotdb_cluster.cluster.raft.messages import AppendRequest
 from tests.sim.invariants.view import Violation, World
 
 HEADER_BYTES = 33

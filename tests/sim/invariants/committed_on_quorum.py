@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import Committed
+from iotdb_cluster.cluster.raft.effects import Committed
 from iotdb_cluster.types.identity import LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership
 from tests.sim.invariants.view import Violation, World

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import Reply, Send
-from iotdb_cluster.raft.messages import AppendAnswer, AppendRequest, Verdict, VoteAnswer, VoteRequest
+from iotdb_cluster.cluster.raft.effects import Reply, Send
+from iotdb_cluster.cluster.raft.messages import AppendAnswer, AppendRequest, Verdict, VoteAnswer, VoteRequest
 from tests.sim.invariants.view import Violation, World
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import Role, SaveEntries
+from iotdb_cluster.cluster.raft.effects import Role, SaveEntries
 from tests.sim.invariants.view import Violation, World
 
 

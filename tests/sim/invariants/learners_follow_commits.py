@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import Send
-from iotdb_cluster.raft.messages import AppendRequest
+from iotdb_cluster.cluster.raft.effects import Send
+from iotdb_cluster.cluster.raft.messages import AppendRequest
 from tests.sim.invariants.view import Violation, World
 
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from iotdb_cluster.raft.effects import Committed, Reply, Role, SaveEntries, Send
-from iotdb_cluster.raft.messages import Verdict, VoteAnswer, VoteRequest
+from iotdb_cluster.cluster.raft.effects import Committed, Reply, Role, SaveEntries, Send
+from iotdb_cluster.cluster.raft.messages import Verdict, VoteAnswer, VoteRequest
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership

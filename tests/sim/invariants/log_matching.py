@@ -5,7 +5,7 @@ Each new entry is compared with the one of its identity and with what that one f
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import SaveEntries
+from iotdb_cluster.cluster.raft.effects import SaveEntries
 from tests.sim.invariants.ledger import with_previous
 from tests.sim.invariants.view import Violation, World
 

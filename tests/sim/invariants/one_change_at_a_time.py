@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import SaveEntries
+from iotdb_cluster.cluster.raft.effects import SaveEntries
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.membership import Membership
 from tests.sim.invariants.view import Violation, World

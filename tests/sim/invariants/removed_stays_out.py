@@ -7,9 +7,9 @@ without counting itself, and hands over.
 
 from collections.abc import Iterable
 
-from iotdb_cluster.raft.effects import Send
-from iotdb_cluster.raft.events import Received
-from iotdb_cluster.raft.messages import VoteRequest
+from iotdb_cluster.cluster.raft.effects import Send
+from iotdb_cluster.cluster.raft.events import Received
+from iotdb_cluster.cluster.raft.messages import VoteRequest
 from tests.sim.invariants.view import Step, Violation, World
 
 

@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.effects import Effect, Reply, Role, Send
-from iotdb_cluster.raft.events import Event
-from iotdb_cluster.raft.messages import Message
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.effects import Effect, Reply, Role, Send
+from iotdb_cluster.cluster.raft.events import Event
+from iotdb_cluster.cluster.raft.messages import Message
 from iotdb_cluster.types.identity import EntryId, HardState, LogIndex, NodeId, Term
 
 if TYPE_CHECKING:

@@ -10,27 +10,27 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.columns.blocks import DeviceRows, MergedOrder
-from iotdb_cluster.datagroup.flushing import Flusher
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.raft import effects as fx
+from iotdb_cluster.cluster.raft.events import Compact
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.cluster.replication.runtime import Runtime
+from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
 from iotdb_cluster.errors import OutcomeUnknown
-from iotdb_cluster.logstore.journal import Journal
-from iotdb_cluster.metagroup.introductions import Introductions
-from iotdb_cluster.query.scan.local_members import LocalMembers
-from iotdb_cluster.raft import effects as fx
-from iotdb_cluster.raft.events import Compact
-from iotdb_cluster.replication.group_client import GroupClient
-from iotdb_cluster.replication.raft_member import RaftMember
-from iotdb_cluster.replication.runtime import Runtime
-from iotdb_cluster.replication.waiting import NotLeader, Outcome, ProposalBatch, WaitingProposals
-from iotdb_cluster.timeseries.jobs.choice import Choice, _Candidates
-from iotdb_cluster.timeseries.jobs.compaction import CompactionJob
-from iotdb_cluster.timeseries.jobs.flush import FlushJob
-from iotdb_cluster.timeseries.jobs.snapshots import StoreSnapshot
-from iotdb_cluster.timeseries.memory.deletions import Deletion, DeletionList
-from iotdb_cluster.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
-from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.server.query.scan.local_members import LocalMembers
+from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
+from iotdb_cluster.storage.logstore.journal import Journal
+from iotdb_cluster.storage.timeseries.jobs.choice import Choice, _Candidates
+from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
+from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
+from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
+from iotdb_cluster.storage.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId
 from iotdb_cluster.types.precision import LEAST_TIME

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from iotdb_cluster.node.cluster_node import ClusterNode
-from iotdb_cluster.raft.transfer import LeadershipTransfer
+from iotdb_cluster.cluster.raft.transfer import LeadershipTransfer
+from iotdb_cluster.server.node.cluster_node import ClusterNode
 from iotdb_cluster.types.identity import NodeId
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.handover_scene import fault_of_lagging_header, fault_of_stop_without_leader

@@ -4,20 +4,20 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from iotdb_cluster.controllers.moves import controller as move_controller
-from iotdb_cluster.controllers.moves.copies import CopyController
-from iotdb_cluster.datagroup.held_slots import HeldSlots
-from iotdb_cluster.datagroup.installs import LoggedInstalls
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.datagroup.moves import GroupMoveState
+from iotdb_cluster.cluster.controllers.moves import controller as move_controller
+from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
+from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.errors import SlotMoving
-from iotdb_cluster.partition.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
-from iotdb_cluster.payloads.moves import GroupStep, named_slots
-from iotdb_cluster.payloads.plans import target_of
-from iotdb_cluster.raft.messages import AppendRequest
-from iotdb_cluster.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.timeseries.store import GroupStore
-from iotdb_cluster.timeseries.store_moves import StoreMoves
+from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots
+from iotdb_cluster.protocol.payloads.plans import target_of
+from iotdb_cluster.storage.partition.moves import GroupSlots, Move, MoveBook, MoveRecord, MoveStep, Role
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.storage.timeseries.store_moves import StoreMoves
 from iotdb_cluster.types.identity import EntryId, GroupId
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, Plan, PlanKind
 from tests.sim.bugs.group.bugs import Bug

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from iotdb_cluster.metagroup.state import MetaState
-from iotdb_cluster.raft.cold_start import ColdStart
-from iotdb_cluster.raft.state import GroupState
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.raft.cold_start import ColdStart
+from iotdb_cluster.cluster.raft.state import GroupState
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.rollback_scene import fault_of_lost_moves, fault_of_rollback, fault_of_unknown_databases
 

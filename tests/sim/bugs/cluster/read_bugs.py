@@ -3,15 +3,15 @@
 from dataclasses import replace
 from itertools import count, islice
 
-from iotdb_cluster.query.aggregate.local_aggregator import _Database
-from iotdb_cluster.query.plan import by_device
-from iotdb_cluster.query.remote.calls import ScanRequest
-from iotdb_cluster.query.scan import devices, store_pages
-from iotdb_cluster.query.scan.aggregate_pages import aggregate_page
-from iotdb_cluster.query.scan.sources import Sources
-from iotdb_cluster.timeseries.read.database_reader import DatabaseReader
-from iotdb_cluster.timeseries.read.device_scan import DeviceScanner
-from iotdb_cluster.timeseries.read.last_points import LastPointSearch
+from iotdb_cluster.server.query.aggregate.local_aggregator import _Database
+from iotdb_cluster.server.query.plan import by_device
+from iotdb_cluster.server.query.remote.calls import ScanRequest
+from iotdb_cluster.server.query.scan import devices, store_pages
+from iotdb_cluster.server.query.scan.aggregate_pages import aggregate_page
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
+from iotdb_cluster.storage.timeseries.read.last_points import LastPointSearch
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.play import play, world_of
 from tests.sim.cluster.spreading import SpreadWorld

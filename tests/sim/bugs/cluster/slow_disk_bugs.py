@@ -2,14 +2,14 @@
 
 from collections.abc import Callable
 
-from iotdb_cluster.controllers import disk_judge
-from iotdb_cluster.controllers.disk_judge import DiskJudge
-from iotdb_cluster.controllers.disk_watch import DiskWatch
-from iotdb_cluster.controllers.leadership import LeadershipController
-from iotdb_cluster.controllers.reachability import Reachability
-from iotdb_cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.query.scan.local_members import LocalMembers
-from iotdb_cluster.replication.raft_member import RaftMember
+from iotdb_cluster.cluster.controllers import disk_judge
+from iotdb_cluster.cluster.controllers.disk_judge import DiskJudge
+from iotdb_cluster.cluster.controllers.disk_watch import DiskWatch
+from iotdb_cluster.cluster.controllers.leadership import LeadershipController
+from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.server.query.scan.local_members import LocalMembers
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.links import Reluctance
 from tests.sim.bugs.group.bugs import Bug

@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from iotdb_cluster.datagroup import held_slots, moves
-from iotdb_cluster.datagroup.held_slots import HeldSlots, check_served
-from iotdb_cluster.partition.slots import slot_of
-from iotdb_cluster.timeseries import store, store_moves
-from iotdb_cluster.timeseries.jobs.move_content import of_buckets
-from iotdb_cluster.timeseries.store import GroupStore
+from iotdb_cluster.cluster.datagroup import held_slots, moves
+from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
+from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.timeseries import store, store_moves
+from iotdb_cluster.storage.timeseries.jobs.move_content import of_buckets
+from iotdb_cluster.storage.timeseries.store import GroupStore
 from tests.sim.bugs.group.bugs import Bug
 
 

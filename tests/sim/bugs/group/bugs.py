@@ -5,18 +5,18 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
-from iotdb_cluster.raft import core, election, replication
-from iotdb_cluster.raft.core import Raft
-from iotdb_cluster.raft.effects import Refusal, Reply, SaveHardState
-from iotdb_cluster.raft.election import LeaderWatch
-from iotdb_cluster.raft.follower import Follower
-from iotdb_cluster.raft.log import RaftLog
-from iotdb_cluster.raft.messages import Answer, AppendAnswer, AppendRequest, Verdict, VoteRequest
-from iotdb_cluster.raft.progress import InflightCall, Progress
-from iotdb_cluster.raft.replication import Leadership
-from iotdb_cluster.raft.sending import Sender
-from iotdb_cluster.raft.state import GroupState
-from iotdb_cluster.raft.view import RaftView
+from iotdb_cluster.cluster.raft import core, election, replication
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.effects import Refusal, Reply, SaveHardState
+from iotdb_cluster.cluster.raft.election import LeaderWatch
+from iotdb_cluster.cluster.raft.follower import Follower
+from iotdb_cluster.cluster.raft.log import RaftLog
+from iotdb_cluster.cluster.raft.messages import Answer, AppendAnswer, AppendRequest, Verdict, VoteRequest
+from iotdb_cluster.cluster.raft.progress import InflightCall, Progress
+from iotdb_cluster.cluster.raft.replication import Leadership
+from iotdb_cluster.cluster.raft.sending import Sender
+from iotdb_cluster.cluster.raft.state import GroupState
+from iotdb_cluster.cluster.raft.view import RaftView
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftMark, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership

@@ -1,0 +1,251 @@
+"""The layout of a backup (docs/internals/formats.md): generations, and the data files that they share.
+
+    generations/NUMBER-TIME         what one run has saved
+    files/DATABASE/DIGEST.parquet   the data files of a replica, unchanged
+    generations/NUMBER-TIME.restore-TOKEN   an empty marker: a restore of this generation has begun, and not ended
+
+A generation is written last, and never changes. So a run that is cut off leaves only files that nothing names.
+"""
+
+import base64
+import hashlib
+import json
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from datetime import MAXYEAR, MINYEAR, UTC, datetime
+from operator import index
+
+from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB
+from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, Part, uncovered
+from iotdb_cluster.apps.backup.places import Place, open_place
+from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput, RequestError, UnknownVersion
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.paths import check_database
+from iotdb_cluster.version import VERSION
+
+FORMAT, FORMAT_VERSION = "iotdb-cluster backup", 2
+FILES, GENERATIONS = "files", "generations"
+_NAME = re.compile(r"\d{6,}-\d{8}T\d{6}Z", re.ASCII)
+_DATA_FILE = re.compile(rf"{FILES}/root\.[^/]+/[0-9a-f]{{32}}\.parquet(\.part)?")
+_MARKER = re.compile(rf"({_NAME.pattern})\.restore-\w+")
+_TIME = "%Y%m%dT%H%M%SZ"
+_OTHER_GENERATIONS = "the other generations do not depend on it: --list shows them, and 'restore --at N' takes one"
+
+
+@dataclass(frozen=True, slots=True)
+class BackupGeneration:
+    """What one run of a backup has saved. `state` may name databases that were not found."""
+
+    name: str
+    state: MetaState
+    databases: Mapping[str, Sequence[Part]]
+
+    @property
+    def files(self) -> list[DataFile]:
+        return [file for parts in self.databases.values() for part in parts for file in part.content.files]
+
+    @property
+    def nodes(self) -> dict[int, int]:
+        """The replica that gave the files of each data group."""
+        found, group_of = self.databases.items(), self.state.group_of_bucket
+        return {group_of(path, min(part.buckets)): part.node for path, parts in found for part in parts}
+
+    @property
+    def missing(self) -> list[str]:
+        """The databases and regions that were not found, in words."""
+        found = [path for path in self.state.databases if path not in self.databases]
+        for path, parts in self.databases.items():
+            left = Counter(self.state.group_of_bucket(path, bucket) for bucket in sorted(uncovered(parts)))
+            for group, count in left.items():
+                where = f" (data group {group})" * self.state.slot_map.is_spread(path)
+                found.append(f"{count} of the {BUCKETS} buckets of {path}{where}")
+        return found
+
+    def encode(self) -> bytes:
+        """A line of JSON with the version and the checksum of the rest, then one JSON object.
+
+        Without spread databases it has version 1, so that the earlier release can restore it during an upgrade.
+        """
+        is_spread = any(part.buckets != ALL_BUCKETS for parts in self.databases.values() for part in parts)
+        version, databases = 2 if is_spread or self.state.slot_map.spread else 1, dict[str, object]()
+        for path, parts in self.databases.items():
+            entries = [[part.node, part.content.encode().decode(), sorted(part.buckets)] for part in parts]
+            databases[path] = entries[0][:2] if version == 1 else entries
+        body = json.dumps({"state": base64.b64encode(encode_state(self.state)).decode(), "databases": databases})
+        head = {"format": FORMAT, "version": version, "release": VERSION, "sha256": _digest(body.encode())}
+        return f"{json.dumps(head)}\n{body}".encode()
+
+    @classmethod
+    def decode(cls, name: str, data: bytes, where: str) -> "BackupGeneration":
+        """Raises `Corruption` or `ReleaseTooOld`."""
+        line, _, body = data.partition(b"\n")
+        release = None
+        try:
+            head = json.loads(line)
+            release = head["release"]
+            if head["format"] == FORMAT and head["version"] > FORMAT_VERSION:
+                raise UnknownVersion(f"a backup of version {head['version']}")
+            if head["format"] != FORMAT or head["sha256"] != _digest(body):
+                raise MalformedInput("its checksum is wrong")
+            found = json.loads(body)
+            state = decode_state(base64.b64decode(found["state"]))
+            databases = {
+                path: [_part(*entry)] if head["version"] == 1 else [_part(*each) for each in entry]
+                for path, entry in found["databases"].items()
+            }
+            _check(state, databases)
+            return cls(name, state, databases)
+        except UnknownVersion as error:
+            raise release_too_old(f"{where} has {error.message}", release) from error
+        except (RequestError, ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
+            why = error.message if isinstance(error, RequestError) else "it is not a generation of a backup"
+            raise Corruption(where, 0, why, _OTHER_GENERATIONS) from error
+
+
+def _part(node: int, content: str, buckets: Iterable[int] = ALL_BUCKETS) -> Part:
+    return Part(node, MoveContent.decode(content.encode()), frozenset(map(index, buckets)))
+
+
+def _check(state: MetaState, databases: Mapping[str, Sequence[Part]]) -> None:
+    """Raise `RequestError` unless the parts fit their databases. A right checksum does not show that."""
+    if state.table is None or not state.is_bootstrapped:
+        raise MalformedInput("it has no cluster")
+    for path, parts in databases.items():
+        for part in parts:
+            if type(part.node) is not int or not part.buckets or not part.buckets <= ALL_BUCKETS:
+                raise MalformedInput(f"a part of {path} has a wrong node or wrong buckets")
+            if any(other != path for other in part.content.paths):
+                raise MalformedInput(f"a part of {path} has another database")
+    for path in {*state.databases, *databases}:
+        check_database(path)
+        if not all(0 <= slot < len(state.table.owners) for slot in state.slot_map.slots_of(path)):
+            raise MalformedInput(f"{path} has a slot that its cluster lacks")
+
+
+def _digest(body: bytes) -> str:
+    return hashlib.sha256(body).hexdigest()
+
+
+def time_of(name: str) -> datetime:
+    """When the run began that made a generation."""
+    return datetime.strptime(name.partition("-")[2], _TIME).replace(tzinfo=UTC)
+
+
+def _is_name(name: str) -> bool:
+    try:
+        # The first and the last year of the calendar cannot be shown in every time zone.
+        return _NAME.fullmatch(name) is not None and MINYEAR < time_of(name).year < MAXYEAR
+    except ValueError:
+        return False
+
+
+def number_of(name: str) -> int:
+    return int(name.partition("-")[0])
+
+
+def archived(content: MoveContent) -> MoveContent:
+    """A content with the names that its files have in a backup: equal files get equal names."""
+    groups = [
+        replace(group, files=tuple(replace(file, name=f"{file.digest.hex()}.parquet") for file in group.files))
+        for group in content.databases
+    ]
+    return replace(content, databases=tuple(groups))
+
+
+def path_of(file: DataFile) -> str:
+    return f"{FILES}/{file.directory_path}"
+
+
+class Archive:
+    def __init__(self, place: Place, decoded_max_mb: int = DECODED_MAX_MB) -> None:
+        self.place = place
+        self.decoded_max_mb = decoded_max_mb
+        """The limit for the rows that a restore decodes at once."""
+        self.copied_bytes = 0
+
+    def names(self) -> list[str]:
+        """The generations, oldest first."""
+        return sorted(filter(_is_name, self.place.sizes(GENERATIONS)), key=number_of)
+
+    def chosen(self, at: str | None) -> str:
+        """The generation with a name or number, or the newest one. Raises `CommandRefused`."""
+        names = self.names()
+        if not names:
+            raise CommandRefused(f"{self.place.name} has no complete backup")
+        found = [name for name in names if at in (None, name, name.partition("-")[0], str(number_of(name)))]
+        if not found:
+            raise CommandRefused(f"--at {at}: there is no such generation. 'backup {self.place.name} --list' shows all")
+        return found[-1]
+
+    def load(self, name: str) -> BackupGeneration:
+        path = f"{GENERATIONS}/{name}"
+        return BackupGeneration.decode(name, self.place.read(path), f"{self.place.name}/{path}")
+
+    def next_name(self, now: datetime) -> str:
+        return f"{max(map(number_of, self.names()), default=0) + 1:06d}-{now.astimezone(UTC):{_TIME}}"
+
+    def save(self, generation: BackupGeneration) -> None:
+        self.place.write(f"{GENERATIONS}/{generation.name}", generation.encode())
+
+    def fetch(self, file: DataFile) -> None:
+        """Bring a file to the place's disk. Raises `Corruption` unless it has its checksums."""
+        self.place.fetch(path_of(file))
+        try:
+            verify_file(self.place.disk, path_of(file), file)
+        except Corruption as damage:
+            way_out = (
+                "move it out of the backup, and keep it, because it may be the only copy of its points. "
+                "The next backup copies it again if the cluster still has it"
+            )
+            where = f"{self.place.name}/{damage.path}"
+            raise Corruption(where, damage.offset, damage.what, way_out) from damage
+
+    def readable(self, on_damage: Callable[[Corruption], None]) -> Iterator[BackupGeneration]:
+        """The generations that are not damaged, newest first."""
+        for name in reversed(self.names()):
+            try:
+                yield self.load(name)
+            except Corruption as damage:
+                on_damage(damage)
+
+    def markers(self) -> dict[str, str]:
+        """The generations that restores have marked, each with the path of one marker."""
+        found = filter(None, map(_MARKER.fullmatch, self.place.sizes(GENERATIONS)))
+        return {marker[1]: f"{GENERATIONS}/{marker[0]}" for marker in found}
+
+    def add_marker(self, name: str, token: str) -> bool:
+        """Mark a generation as needed by a restore. Returns False if it had this marker already."""
+        if _marker(name, token) in self.place.sizes(GENERATIONS):
+            return False
+        self.place.add_marker(f"{GENERATIONS}/{_marker(name, token)}")
+        return True
+
+    def remove_marker(self, name: str, token: str) -> None:
+        self.place.remove_marker(f"{GENERATIONS}/{_marker(name, token)}")
+
+    def remove_files_except(self, generations: Iterable[BackupGeneration]) -> None:
+        # The digest alone decides. If a file system ignores case, it may list a directory in another spelling.
+        needed = {file.name for generation in generations for file in generation.files}
+        for path in filter(_DATA_FILE.fullmatch, sorted(self.place.files_below(FILES))):
+            if path.rpartition("/")[2] not in needed:
+                self.place.remove(path)
+
+
+def _marker(name: str, token: str) -> str:
+    return f"{name}.restore-{token}"
+
+
+@contextmanager
+def open_archive(name: str, *, to_write: bool, decoded_max_mb: int = DECODED_MAX_MB) -> Iterator[Archive]:
+    """Only the owner may read a backup, because it has all points and the hashes of the passwords."""
+    with open_place(name, "a backup", (FILES, GENERATIONS), to_write=to_write, is_private=True) as place:
+        yield Archive(place, decoded_max_mb)

@@ -1,0 +1,239 @@
+"""The files of a published copy: one schema for a database, and one Parquet file for each day in UTC."""
+
+from collections import Counter
+from collections.abc import Container, Iterable, Iterator
+from datetime import date, timedelta
+from itertools import chain, count, pairwise
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from iotdb_cluster.apps.backup.device_tags import DeviceTags
+from iotdb_cluster.client.tables.arrow import in_pieces
+from iotdb_cluster.storage.columns.arrow_arrays import (
+    ARROW,
+    NotUtf8,
+    column_from_arrow,
+    column_to_arrow,
+    time_type,
+    times_to_arrow,
+)
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.widening import with_moved_values
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.paths import name_of, node_of, split_series
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
+from iotdb_cluster.types.widening import former_types, wider_types
+
+_EPOCH = date(1970, 1, 1)
+BEFORE_CALENDAR, AFTER_CALENDAR = (date.min - _EPOCH).days - 1, (date.max - _EPOCH).days + 1
+"""Days are counted from 1970. These two stand for all times before the year 1, and after the year 9999."""
+OUTSIDE_CALENDAR = (BEFORE_CALENDAR, AFTER_CALENDAR)
+CELLS_IN_MEMORY = 1 << 21
+ROW_GROUP_ROWS = 1 << 17
+
+_FIXED = ("device", "time")
+_MEASUREMENT, _TAG = b"measurement", b"tag"
+"""Keys in the metadata of a column. Its name may have a suffix, which changes with the other columns."""
+_DATA_TYPES = {kind: data_type for data_type, kind in ARROW.items()} | {pa.binary(): DataType.TEXT}
+
+
+def directory_of(day: int) -> str:
+    return f"date={_EPOCH + timedelta(days=day)}"
+
+
+def day_of(directory: str) -> int | None:
+    """The day of a directory. None if `directory_of` gives no such name."""
+    try:
+        day = (date.fromisoformat(directory.removeprefix("date=")) - _EPOCH).days
+    except ValueError:
+        return None
+    return day if directory_of(day) == directory else None
+
+
+class DayFormat:
+    """The columns of a database: `device`, `time`, one for each name and type of a measurement, and one for each tag.
+
+    `earlier` is the schema of published rows that stay, even if their series are gone. Its `widened` columns are
+    left out, and their values go into the columns of the wider types.
+    """
+
+    def __init__(
+        self,
+        series: Iterable[TimeseriesSchema],
+        tags: DeviceTags,
+        precision: Precision,
+        earlier: Any = None,
+        widened: Container[ColumnKey] = (),
+    ) -> None:
+        self.precision = precision
+        self.tags = tags
+        self._wide_keys: set[ColumnKey] = set()
+        self._types: dict[ColumnKey, Any] = {}
+        for one in series:
+            key = split_series(one.path)[1], one.data_type
+            is_binary = one.logical_type is LogicalType.BLOB
+            self._add_column(key, is_binary=is_binary)
+            if former_types(one.data_type, one.props):
+                self._wide_keys.add(key)
+        tag_keys = set(tags.keys)
+        if earlier is not None:
+            tag_keys.update(_tags_in(earlier))
+            for key, name in self._measurements_in(earlier).items():
+                if key not in widened:
+                    self._add_column(key, is_binary=earlier.field(name).type == pa.binary())
+        self._types, self._tag_keys = dict(sorted(self._types.items())), sorted(tag_keys)
+        self.schema = self._schema()
+        self.rows_in_memory = max(1, CELLS_IN_MEMORY // len(self.schema))
+
+    def _add_column(self, key: ColumnKey, *, is_binary: bool) -> None:
+        self._types[key] = pa.binary() if is_binary else self._types.get(key, ARROW[key[1]])
+
+    def _schema(self) -> Any:
+        names = list(_distinct_names(list(self._types)))
+        fields = [pa.field("device", pa.string()), pa.field("time", time_type(self.precision))]
+        for name, ((node, _), kind) in zip(names, self._types.items(), strict=True):
+            fields.append(pa.field(name, kind, metadata={_MEASUREMENT: node}))
+        # A tag never changes the name of a measurement's column.
+        taken = {*_FIXED, "date", *map(str.lower, names)}
+        for key in self._tag_keys:
+            name = _free_name(f"{key}_TAG" if key.lower() in taken else key, taken)
+            fields.append(pa.field(name, pa.string(), metadata={_TAG: key}))
+        return pa.schema(fields)
+
+    def days_of(self, file: DataFile) -> Span:
+        return self.day_at(file.min_time), self.day_at(file.max_time)
+
+    def day_at(self, time: int) -> int:
+        return min(max(time // self.precision.per_day, BEFORE_CALENDAR), AFTER_CALENDAR)
+
+    def times_of(self, days: Span) -> Span:
+        first = LEAST_TIME if days[0] == BEFORE_CALENDAR else days[0] * self.precision.per_day
+        last = GREATEST_TIME if days[1] == AFTER_CALENDAR else (days[1] + 1) * self.precision.per_day - 1
+        return max(first, LEAST_TIME), min(last, GREATEST_TIME)
+
+    # -- writing -------------------------------------------------------------------------------------------------------
+
+    def tables_of(self, rows: DeviceRows) -> Iterator[Any]:
+        """Rows with few columns are cut before they get all columns of the database."""
+        for low in range(0, len(rows), self.rows_in_memory):
+            yield self._table_of(rows.slice(low, min(low + self.rows_in_memory, len(rows))))
+
+    def _table_of(self, rows: DeviceRows) -> Any:
+        device_of_row = np.repeat(np.arange(len(rows.devices)), rows.counts)
+        arrays = [pa.array(rows.devices, pa.string()).take(device_of_row), times_to_arrow(rows.times, self.precision)]
+        for key, kind in self._types.items():
+            arrays.append(_array(rows.columns[key], key[1], kind) if key in rows.columns else pa.nulls(len(rows), kind))
+        tags = [self.tags.of(device) for device in rows.devices]
+        arrays += [pa.array([own.get(key) for own in tags], pa.string()).take(device_of_row) for key in self._tag_keys]
+        return pa.Table.from_arrays(arrays, schema=self.schema)
+
+    def write(self, day: int, tables: Iterable[Any], file: BinaryIO) -> int:
+        """Returns the number of rows. Equal rows give equal bytes, however they are divided into tables."""
+        schema, size, rows = self.schema, min(ROW_GROUP_ROWS, self.rows_in_memory), 0
+        if day in OUTSIDE_CALENDAR:
+            # Readers fail on timestamps that they cannot convert.
+            schema = schema.set(_FIXED.index("time"), pa.field("time", pa.int64()))
+        with pq.ParquetWriter(file, schema, compression="zstd") as writer:
+            for table in in_pieces(tables, size):
+                writer.write_table((table if schema is self.schema else table.cast(schema)).combine_chunks(), size)
+                rows += len(table)
+        return rows
+
+    # -- reading -------------------------------------------------------------------------------------------------------
+
+    def rows_of(self, table: Any) -> DeviceRows:
+        """Convert published rows back, at least one. They may have an earlier schema. Their tags are remembered."""
+        encoded = table["device"].combine_chunks().dictionary_encode()
+        devices, ends = encoded.dictionary.to_pylist(), np.bincount(encoded.indices.to_numpy()).cumsum()
+        for key, name in _tags_in(table.schema).items():
+            self.tags.remember(key, devices, table[name].take(ends - 1).to_pylist())
+        names = self._measurements_in(table.schema)
+        columns = {key: column_from_arrow(table[name], key[1]) for key, name in names.items()}
+        rows = DeviceRows(tuple(devices), ends.astype(ENDS), column_from_arrow(table["time"], None).values, columns)
+        return self._without_outdated_columns(rows)
+
+    def _without_outdated_columns(self, rows: DeviceRows) -> DeviceRows:
+        for key in sorted(rows.columns.keys() - self._types.keys()):
+            wider = [data_type for data_type in wider_types(key[1]) if (key[0], data_type) in self._types]
+            if wider:
+                rows = with_moved_values(rows, key, wider[0], np.ones(len(rows), np.bool_))
+        return rows
+
+    def outdated_columns(self, earlier: Any) -> dict[ColumnKey, str]:
+        """The names of the columns of a published file whose type no series has any more, because of a widening."""
+        return {
+            key: name
+            for key, name in self._measurements_in(earlier).items()
+            if key not in self._types and any((key[0], wider) in self._wide_keys for wider in wider_types(key[1]))
+        }
+
+    def _measurements_in(self, schema: Any) -> dict[ColumnKey, str]:
+        """The name of each measurement's column in a published file."""
+        found: dict[ColumnKey, str] = {}
+        for field in list(schema)[len(_FIXED) :]:
+            metadata, data_type = field.metadata or {}, _DATA_TYPES[field.type]
+            if _MEASUREMENT in metadata:
+                found[metadata[_MEASUREMENT].decode(), data_type] = field.name
+            elif _TAG not in metadata:
+                # Files from before 0.4.0 have no metadata. Their suffix is one only if such a series exists.
+                whole, short = node_of(field.name), node_of(field.name.rpartition(f"_{data_type.name}")[0])
+                is_short = (whole, data_type) not in self._types and (short, data_type) in self._types
+                found[short if is_short else whole, data_type] = field.name
+        return found
+
+
+def _tags_in(schema: Any) -> dict[str, str]:
+    """The name of each tag's column in a published file."""
+    return {field.metadata[_TAG].decode(): field.name for field in schema if _TAG in (field.metadata or {})}
+
+
+def _distinct_names(keys: list[ColumnKey]) -> Iterator[str]:
+    """Add the type to a name that several columns share. Spark and DuckDB ignore the case of letters."""
+    users = Counter([*_FIXED, "date", *(name_of(node).lower() for node, _ in keys)])
+    taken = set(users)
+    for node, data_type in keys:
+        name = name_of(node)
+        yield _free_name(f"{name}_{data_type.name}", taken) if users[name.lower()] > 1 else name
+
+
+def _free_name(wanted: str, taken: set[str]) -> str:
+    """Take a name, or else the first free one with a number. `taken` is in lower case."""
+    choices = chain([wanted], (f"{wanted}_{number}" for number in count(2)))
+    name = next(each for each in choices if each.lower() not in taken)
+    taken.add(name.lower())
+    return name
+
+
+def _array(column: Column, data_type: DataType, kind: Any) -> Any:
+    try:
+        return column_to_arrow(column, data_type, binary=kind == pa.binary())
+    except NotUtf8:
+        texts = [text.decode("utf-8", "backslashreplace") for text in column.values]
+        return pa.array(texts, kind, mask=None if column.valid is None else ~column.valid)
+
+
+def by_day(rows: Iterable[DeviceRows], form: DayFormat, spill: Path) -> Iterator[tuple[int, Iterator[Any]]]:
+    """Divide rows by their day, and keep their order. They wait in the file `spill`, so that each is read once."""
+    batches: dict[int, list[int]] = {}
+    numbers = count()
+    with pa.ipc.new_file(spill, form.schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
+        for table in in_pieces(chain.from_iterable(map(form.tables_of, rows)), form.rows_in_memory):
+            days = np.clip(table["time"].cast(pa.int64()).to_numpy() // form.precision.per_day, *OUTSIDE_CALENDAR)
+            order = np.argsort(days, kind="stable")
+            found, starts = np.unique(days[order], return_index=True)
+            ordered = table.take(order).combine_chunks()
+            for day, (low, high) in zip(found.tolist(), pairwise([*starts.tolist(), len(days)]), strict=True):
+                for batch in ordered.slice(low, high - low).to_batches():
+                    writer.write_batch(batch)
+                    batches.setdefault(day, []).append(next(numbers))
+    with pa.OSFile(str(spill)) as file:
+        reader = pa.ipc.open_file(file)
+        for day in sorted(batches):
+            yield day, (pa.Table.from_batches([reader.get_batch(number)]) for number in batches[day])

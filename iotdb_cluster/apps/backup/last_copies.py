@@ -1,0 +1,37 @@
+"""Finds the generations of a backup that have rows which the cluster has lost with a damaged file."""
+
+import shlex
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from iotdb_cluster.apps.backup.archive import BackupGeneration, number_of
+from iotdb_cluster.apps.backup.parts import losses_in, uncovered
+from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.lost_files import FileLoss
+
+
+class LastCopy(NamedTuple):
+    """The newest generation from before a loss in a database."""
+
+    name: str
+    database: str
+
+    def advice(self, place: str) -> str:
+        source = f"{shlex.quote(place)} --at {number_of(self.name)} --database {shlex.quote(self.database)}"
+        return (
+            f"{self.database} has lost a data file since generation {number_of(self.name)}. "
+            f"'iotdb-cluster restore {source} --merge' adds the lost points that this generation has"
+        )
+
+
+def last_copies(newest_first: Iterable[BackupGeneration]) -> Iterator[LastCopy]:
+    later_losses: dict[tuple[str, Generation | None], set[FileLoss]] = {}
+    for generation in newest_first:
+        for path, parts in generation.databases.items():
+            later = later_losses.setdefault((path, generation.state.generation_of(path)), set())
+            own = losses_in(parts)
+            # A backup of stopped nodes may lack the very region that has lost the file.
+            if later - own and not uncovered(parts):
+                yield LastCopy(generation.name, path)
+                later.clear()
+            later.update(own)

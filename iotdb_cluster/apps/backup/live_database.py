@@ -1,0 +1,110 @@
+"""The requests of a merge to a database that is in use."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.apps.backup.saved_rows import block_calls, series_calls
+from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
+from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
+from iotdb_cluster.client.row_calls import RowCalls
+from iotdb_cluster.client.statuses import check
+from iotdb_cluster.client.tables.blocks import TableBlock
+from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Positions, block_of
+from iotdb_cluster.storage.columns.expired_rows import count_expired_points
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.types.devices import RowChoice
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.schema import DataType, LogicalType, Measurement
+
+SeriesTypes = Mapping[str, DataType | LogicalType]
+"""The type of each measurement of a device."""
+
+
+class Overlap(NamedTuple):
+    """Rows that the database has for the same device and time as some given rows."""
+
+    rows: Positions
+    """Their positions among the given rows."""
+    columns: Mapping[ColumnKey, Column]
+
+
+class LiveDatabase:
+    """Points are read and written as by any client. So continuous queries, TTLs and moves treat them as usual."""
+
+    def __init__(self, calls: ClusterCalls, path: str) -> None:
+        self.path = path
+        self._calls = calls
+        self._reads = DeviceCalls(calls.logins)
+        self._writes = RowCalls(calls.logins, repeatable=True)
+
+    def check_access(self) -> None:
+        """Raise `RequestError` unless this user may merge. To any other, unreadable points would seem to be missing."""
+        self._calls.call("mergeSchema", self.path, [], None, True)
+
+    def create(self, group_limit: int | None, tag_keys: Sequence[PathKeys]) -> None:
+        """Create the database if it is missing, and add the tag keys that it lacks."""
+        self._calls.call("mergeSchema", self.path, [], group_limit, False)
+        if claims := [structs.PathKeys(path=path, keys=keys) for path, keys in tag_keys]:
+            check(self._calls.call("claimTagKeys", self.path, claims, 0).status)
+
+    def create_series(self, series: Iterable[tuple[str, Measurement]]) -> list[str]:
+        """Create those whose path is free. Returns the series that get no alias, because another one has it."""
+        without_alias: list[str] = []
+        for plans in series_calls(self.path, series, state_of(self._calls).format):
+            without_alias += self._calls.call("mergeSchema", self.path, plans, None, False)
+        return without_alias
+
+    def types_below(self, path: str) -> dict[str, SeriesTypes]:
+        """The series at or below a device, by device. Similar devices share one mapping."""
+        found = self._reads.devices(path + BELOW)
+        kinds = [dict(kind.measurements) for kind in found.kinds]
+        return {device: kinds[kind] for device, kind in zip(found.paths, found.kind_of.tolist(), strict=True)}
+
+    def overlaps(self, rows: DeviceRows) -> Iterator[Overlap]:
+        """Read what the database has at the devices and times of sorted rows."""
+        names = sorted({name for name, _ in rows.columns})
+        for low, high in _scanned_together(len(rows.devices)):
+            times = rows.times[rows.bounds(low)[0] : rows.bounds(high - 1)[1]]
+            first, last = int(times.min()), int(times.max())
+            for block in self._reads.scan(rows.devices[low:high], names, first, last, RowChoice.WITH_VALUES):
+                positions = _nearest_rows(rows, low, block)
+                is_shared = rows.times[positions] == block.times
+                yield Overlap(positions[is_shared], {key: each.where(is_shared) for key, each in block.columns.items()})
+
+    def write(self, rows: DeviceRows) -> int:
+        """Returns how many points the cluster has refused as expired. Raises any other refusal."""
+        expired = 0
+        for piece, _ in block_calls(self.path, rows):
+            refused = self._writes.insert_blocks([TableBlock(block_of(piece), np.arange(len(piece)), piece.points)])
+            expired += count_expired_points(piece, refused)
+        return expired
+
+
+def _scanned_together(device_count: int) -> list[tuple[int, int]]:
+    """Divide devices into the first one, those in the middle, and the last one. Each range excludes its end.
+
+    The first and the last device may continue in other rows, so their times here are often a much shorter range.
+    """
+    borders = sorted({0, 1, device_count - 1, device_count})
+    return list(pairwise(borders))
+
+
+def _nearest_rows(rows: DeviceRows, first_device: int, block: DeviceBlock) -> Positions:
+    """For each row of a block, the position in `rows` of its device's first row at that time or later, or of its last.
+
+    The block is from a scan of the devices of `rows` from the position `first_device` on.
+    """
+    positions = np.empty(len(block), np.intp)
+    begin = 0
+    for place, count in zip(block.positions.tolist(), block.counts.tolist(), strict=True):
+        end = begin + count
+        own_begin, own_end = rows.bounds(first_device + place)
+        following = own_begin + rows.times[own_begin:own_end].searchsorted(block.times[begin:end])
+        positions[begin:end] = np.minimum(following, own_end - 1)
+        begin = end
+    return positions

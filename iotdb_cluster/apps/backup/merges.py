@@ -1,0 +1,251 @@
+"""Writes the points of a backup that a live database lacks (`restore --merge`).
+
+Each batch of saved rows is compared with the database just before it is written. So a merge keeps no state, and a
+repetition writes only what is still missing. The comparison and the write are two requests: a point that a client
+writes between them, at the very time of a saved one, is replaced.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+
+from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
+from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
+from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.backup.restores import group_limit_of
+from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path, runs_in, saved_rows
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, fitting, native
+from iotdb_cluster.storage.columns.widening import are_rounded, check_no_wider
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.types.paths import path_above, series_path
+from iotdb_cluster.types.patterns import BELOW, Pattern
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType, Measurement
+from iotdb_cluster.types.ttl_rules import expired_for
+from iotdb_cluster.types.widening import may_round, widening_advice
+
+_NOT_CHOSEN, _NO_PLACE = -1, -2
+"""In place of the type of a live series: the merge leaves this series out, or no live series can take its values."""
+
+
+SavedSeries = Mapping[str, Sequence[tuple[Measurement, ...]]]
+"""The measurements of each device, in a few tuples that similar devices share."""
+
+
+@dataclass(frozen=True, slots=True)
+class MergeOptions:
+    patterns: Sequence[Pattern] = ()
+    """They match the paths of series in the backup. Without any, all series are chosen."""
+    span: Span = (LEAST_TIME, GREATEST_TIME)
+    overwrites: bool = False
+    is_dry_run: bool = False
+
+
+@dataclass(slots=True)
+class MergeCounts:
+    """What has become of the chosen points. Each one is counted once."""
+
+    written: int = 0
+    overwritten: int = 0
+    equal: int = 0
+    different: int = 0
+    """The database has another value, and keeps it."""
+    expired: int = 0
+    unfit: Counter[str] = field(default_factory=Counter)
+    """The points that their live series cannot take, by series and reason."""
+    new_series: int = 0
+
+
+def chosen_series(generation: BackupGeneration, path: str, patterns: Sequence[Pattern]) -> SavedSeries:
+    found: dict[str, list[tuple[Measurement, ...]]] = {}
+    shared: dict[tuple[Measurement, ...], tuple[Measurement, ...]] = {}
+    for run in runs_in(generation.databases[path]):
+        for device in run.devices:
+            own = run.measurements
+            if patterns:
+                own = tuple(
+                    each for each in own if any(one.matches(series_path(device, each.name)) for one in patterns)
+                )
+                own = shared.setdefault(own, own)
+            if own:
+                found.setdefault(device, []).append(own)
+    return found
+
+
+class Merger:
+    """Merges the chosen series of the database `path` of a generation. `expiry` has the TTL rules of the cluster."""
+
+    def __init__(
+        self,
+        archive: Archive,
+        generation: BackupGeneration,
+        path: str,
+        chosen: SavedSeries,
+        live: LiveDatabase,
+        expiry: Mapping[str, int],
+        options: MergeOptions,
+        progress: Progress,
+    ) -> None:
+        self._archive = archive
+        self._generation = generation
+        self._path = path
+        self._live = live
+        self._expiry = expiry
+        self._options = options
+        self._progress = progress
+        self._saved_devices = chosen.keys()
+        self._chosen = {self._renamed(device): own for device, own in chosen.items()}
+        """By the path of the device in the live database, like everything below."""
+        self._live_types: dict[str, SeriesTypes] = {}
+        self._counts = MergeCounts()
+
+    def run(self) -> MergeCounts:
+        self._create_missing_series()
+        parts, span = self._generation.databases[self._path], self._options.span
+        self._progress.begin(self._live.path, sum(file.rows for part in parts for file in files_within(part, span)))
+        for saved in saved_rows(self._archive, parts, span, self._saved_devices):
+            rows = self._with_live_types(replace(saved, devices=tuple(map(self._renamed, saved.devices))))
+            if len(rows):
+                self._merge(rows)
+            self._progress.advance(len(saved))
+        return self._counts
+
+    def _renamed(self, path: str) -> str:
+        return renamed_path(self._path, self._live.path, path)
+
+    # -- series --------------------------------------------------------------------------------------------------------
+
+    def _create_missing_series(self) -> None:
+        above = path_above(device + BELOW for device in self._chosen) if self._chosen else self._live.path
+        self._live_types = self._live.types_below(above)
+        self._counts.new_series = sum(1 for _ in self._missing_series())
+        if self._options.is_dry_run:
+            return
+        tag_keys = [(self._renamed(path), keys) for path, keys in self._generation.state.tag_keys.below(self._path)]
+        self._live.create(group_limit_of(self._generation, self._path), tag_keys)
+        if self._counts.new_series:
+            for series in self._live.create_series(self._missing_series()):
+                self._progress.say(f"{series} is created without its alias, because that means another series now")
+            self._live_types = self._live.types_below(above)
+            self._counts.new_series -= sum(1 for _ in self._missing_series())
+
+    def _missing_series(self) -> Iterator[tuple[str, Measurement]]:
+        for device in self._chosen:
+            live = self._live_types.get(device, {})
+            yield from ((device, each) for each in self._measurements_of(device) if each.name not in live)
+
+    def _measurements_of(self, device: str) -> Iterator[Measurement]:
+        return (each for some in self._chosen[device] for each in some)
+
+    def _stored_types(self, device: str) -> dict[str, int]:
+        """For each chosen measurement of a device, the type in which the database stores it, or `_NO_PLACE`."""
+        live, found = self._live_types.get(device, {}), dict[str, int]()
+        for each in self._measurements_of(device):
+            saved = each.sql_type
+            # A dry run has not created the missing series.
+            now = live.get(each.name, saved if self._options.is_dry_run else None)
+            if now is not None and (now is saved or {now, saved} <= NUMBERS or {now, saved} <= STRING_TYPES):
+                found[each.name] = now.stored_as if isinstance(now, LogicalType) else now
+            else:
+                found[each.name] = _NO_PLACE
+        return found
+
+    # -- points --------------------------------------------------------------------------------------------------------
+
+    def _with_live_types(self, rows: DeviceRows) -> DeviceRows:
+        """The chosen points that have not expired, in the types of their live series. The others are counted."""
+        types = self._types_by_device(rows.devices)
+        expiry = np.array([expired_for(device, self._expiry) for device in rows.devices]).repeat(rows.counts)
+        is_expired = (rows.times <= expiry) & (expiry != LEAST_TIME)
+        columns: dict[ColumnKey, Column] = {}
+        for (name, saved_type), column in rows.columns.items():
+            live_types = np.array([each.get(name, _NOT_CHOSEN) for each in types], np.int8).repeat(rows.counts)
+            left = _valid_of(column) & (live_types != _NOT_CHOSEN)
+            self._counts.expired += _count(left & is_expired)
+            left &= ~is_expired
+            for live_type in map(DataType, np.unique(live_types[left & (live_types != _NO_PLACE)]).tolist()):
+                values, is_exact = _converted(column.values, saved_type, live_type)
+                taken = left & (live_types == live_type) & is_exact
+                # Series of one name may have had several types in the backup, and have the same one now.
+                both = columns.get((name, live_type)) or Column(blank(len(rows), live_type), np.zeros_like(taken))
+                both.values[taken] = values[taken]
+                columns[name, live_type] = Column(both.values, _valid_of(both) | taken)
+                left &= ~taken
+            for place, unfit in rows_by_device(rows.ends, np.flatnonzero(left)):
+                self._counts.unfit[self._why_unfit(rows.devices[place], name)] += len(unfit)
+        return replace(rows, columns=columns).with_values()
+
+    def _types_by_device(self, devices: Sequence[str]) -> list[dict[str, int]]:
+        """`_stored_types` of each device. It is computed once for those that share their saved and live series."""
+        keys = [(id(self._live_types.get(device)), *map(id, self._chosen[device])) for device in devices]
+        types = {key: self._stored_types(device) for key, device in dict(zip(keys, devices, strict=True)).items()}
+        return [types[key] for key in keys]
+
+    def _why_unfit(self, device: str, name: str) -> str:
+        path, now = series_path(device, name), self._live_types.get(device, {}).get(name)
+        if now is None:
+            return f"{path} cannot be created, because other series lie above or below it now"
+        saved = next(each.sql_type for each in self._measurements_of(device) if each.name == name)
+        return f"{path} was {saved.name}, and is {now.name} now{widening_advice(now, saved)}"
+
+    def _merge(self, rows: DeviceRows) -> None:
+        missing = {key: _valid_of(column).copy() for key, column in rows.columns.items()}
+        differing = {key: np.zeros(len(rows), np.bool_) for key in rows.columns}
+        for positions, live_columns in self._live.overlaps(rows):
+            for key, is_missing in missing.items():
+                # The points of a series that was widened meanwhile would seem to be missing, and would be replaced.
+                check_no_wider(live_columns, key, is_missing[positions])
+            for key in live_columns.keys() & rows.columns.keys():
+                live = live_columns[key]
+                in_both = _valid_of(live) & missing[key][positions]
+                at = positions[in_both]
+                missing[key][at] = False
+                differing[key][at] = _differ(rows.columns[key].values[at], live.values[in_both], key[1])
+        counts, differing_count = self._counts, sum(map(_count, differing.values()))
+        counts.equal += rows.points - sum(map(_count, missing.values())) - differing_count
+        counts.written += self._write(rows, missing)
+        if self._options.overwrites:
+            counts.overwritten += self._write(rows, differing)
+        else:
+            counts.different += differing_count
+
+    def _write(self, rows: DeviceRows, wanted: Mapping[ColumnKey, Mask]) -> int:
+        """Write some values of the rows. Returns their number, without those that have expired meanwhile."""
+        rows = replace(rows, columns={key: Column(rows.columns[key].values, wanted[key]) for key in wanted})
+        rows = rows.with_values()
+        expired = self._live.write(rows) if len(rows) and not self._options.is_dry_run else 0
+        self._counts.expired += expired
+        return rows.points - expired
+
+
+def _valid_of(column: Column) -> Mask:
+    return np.ones(len(column.values), np.bool_) if column.valid is None else column.valid
+
+
+def _count(flags: Mask) -> int:
+    return int(np.count_nonzero(flags))
+
+
+def _converted(values: Values, saved_type: DataType, live_type: DataType) -> tuple[Values, Mask | bool]:
+    """Numbers in another type, and which of them it holds exactly. A restore must never round."""
+    if saved_type is live_type:
+        return values, True
+    if may_round(saved_type, live_type):
+        return native(values, live_type), ~are_rounded(Column(values))
+    with np.errstate(invalid="ignore", over="ignore"):
+        converted = values.astype(NATIVE[live_type])
+        is_exact = fitting(values, live_type) & fitting(converted, saved_type)
+        is_exact &= converted.astype(values.dtype) == values
+    if saved_type in DECIMALS and live_type in DECIMALS:
+        is_exact |= np.isnan(values)
+    return converted, is_exact
+
+
+def _differ(saved: Values, live: Values, data_type: DataType) -> Mask:
+    saved, live = native(saved, data_type), native(live, data_type)
+    differ: Mask = saved != live
+    return differ & ~(np.isnan(saved) & np.isnan(live)) if data_type in DECIMALS else differ

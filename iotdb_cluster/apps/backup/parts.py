@@ -1,0 +1,80 @@
+"""A copy of a database consists of parts, each from one replica of one data group.
+
+The parts stay apart, because the numbers of deletions and the versions of files are valid in one store only.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+
+from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
+from iotdb_cluster.cluster.metagroup.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.transfer.pull import pull_file
+from iotdb_cluster.pending import drive
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, move_content_of, of_buckets
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.types.buckets import BUCKETS, Buckets
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.precision import LEAST_TIME
+
+ALL_BUCKETS = frozenset(range(BUCKETS))
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Part:
+    """The devices of some buckets after one entry of their group's log. Its files may have rows of others, too.
+
+    `node` is the replica that has these files. A database that is not spread has one part with all buckets.
+    """
+
+    node: int
+    content: MoveContent
+    buckets: Buckets
+
+    def widened_series(self) -> WidenedSeries:
+        return next((database.widened for database in self.content.databases), NONE_WIDENED)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class OfferedPart(Part):
+    read: Callable[[DataFile, int], bytes]
+    """Returns some bytes of a file from an offset on."""
+
+    def pull(self, file: DataFile, disk: Disk, path: str, on_bytes: Callable[[int], None] = lambda count: None) -> None:
+        """Make a verified copy of one of its files."""
+
+        async def read(offset: int) -> bytes:
+            chunk = self.read(file, offset)
+            on_bytes(len(chunk))
+            return chunk
+
+        drive(pull_file(disk, file, path, read), MonotonicClock())
+
+
+def content_in(manifest: Manifest, state: MetaState, database: str, buckets: Buckets) -> MoveContent:
+    """What a store has of some buckets of a database. Another generation than that of `state` does not count."""
+    generation = state.generation_of(database)
+    held = [each.path for each in manifest.databases if (each.path, each.generation) == (database, generation)]
+    return of_buckets(move_content_of(manifest, held), {database: None if buckets == ALL_BUCKETS else buckets})
+
+
+def uncovered(parts: Iterable[Part]) -> Buckets:
+    return ALL_BUCKETS.difference(*(part.buckets for part in parts))
+
+
+def losses_in(parts: Iterable[Part]) -> set[FileLoss]:
+    return {loss for part in parts for database in part.content.databases for loss in database.losses}
+
+
+def expired_times(state: MetaState, path: str, parts: Sequence[Part]) -> dict[str, int]:
+    """How far times to live may ever have deleted the points of a database, by device or pattern."""
+    expired = dict(state.continuous_queries.expired)
+    for database in (database for part in parts for database in part.content.databases):
+        last = database.device_expiry.times or {ROOT + BELOW: max(database.expired, LEAST_TIME)}
+        expired = latest_expiry(expired, last)
+    return expiry_in(path, expired)

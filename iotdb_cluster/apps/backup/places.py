@@ -1,0 +1,271 @@
+"""A directory or a bucket that holds a backup or a published copy."""
+
+import re
+import shutil
+import tempfile
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
+from uuid import uuid4
+
+from iotdb_cluster.errors import CommandRefused, StartRefused
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk
+
+_COPY_BYTES = 8 << 20
+_RENAME_MAX_BYTES = 5 << 30
+"""S3 renames an object by one request that copies it, and refuses that for larger ones."""
+_UPLOAD_PREFIX = ".upload-"
+
+_FOREIGN_NAME = re.compile(
+    r"lost\+found|[#.]snapshots?|\.zfs|#recycle|\.recycle|@eaDir|@Recycle|@Recently-Snapshot|\.Trash(es|-\d+)"
+    r"|\$RECYCLE\.BIN|System Volume Information|Thumbs\.db|desktop\.ini|\.DS_Store|\.fseventsd|\.Spotlight-V100",
+    re.IGNORECASE,
+)
+"""File systems, file servers and desktops put these into a directory that its user thinks is empty."""
+
+_KEYS = re.compile(r"(?<=://)([^/]*:.*|[^/]*)@", re.DOTALL)
+"""The `KEY:SECRET@` of an address. A secret may have any character, even one that makes the address invalid."""
+
+
+class Place:
+    """A directory. Files are read and written through `disk`; `fetch` and `store` must surround that for a bucket."""
+
+    checks_itself = False
+    """True if the place notices and repairs decay, so that a backup need not read its old files."""
+
+    def __init__(self, name: str, disk: RealDisk, *, is_private: bool = False) -> None:
+        self.name = name
+        self.disk = disk
+        self._is_private = is_private
+
+    def sizes(self, directory: str) -> dict[str, int]:
+        """The files and directories in a directory, by name."""
+        prefix, found = f"{directory}/" if directory else "", {}
+        for name in self.disk.list_directory(directory):
+            with suppress(FileNotFoundError):  # Another command has removed it meanwhile.
+                found[name] = self.disk.size(prefix + name)
+        return found
+
+    def files_below(self, directory: str) -> set[str]:
+        root = self.disk.root
+        return {path.relative_to(root).as_posix() for path in (root / directory).rglob("*") if path.is_file()}
+
+    def is_open_to_others(self, directory: str) -> bool:
+        """True if the permissions let other users into a subdirectory. The `disk` of a bucket lets nobody in."""
+        levels = (self.disk.root, self.disk.root / directory)
+        return all(level.stat().st_mode & 0o011 for level in levels)
+
+    def fetch(self, path: str) -> None:
+        """Bring a file to `disk`, if it exists."""
+
+    def store(self, path: str) -> None:
+        """Keep a complete file of `disk`. It appears at once."""
+        if self._is_private:
+            _keep_from_others(self.disk.root / path)
+            _keep_from_others((self.disk.root / path).parent)
+
+    def release(self, path: str) -> None:
+        """A fetched file is no longer needed on `disk`."""
+
+    def remove(self, path: str) -> None:
+        self.disk.remove(path)
+
+    def remove_directory(self, path: str) -> None:
+        self.disk.remove_directory(path)
+
+    def read(self, path: str) -> bytes:
+        self.fetch(path)
+        return self.disk.read(path)
+
+    def write(self, path: str, data: bytes) -> None:
+        self.disk.write_durably(path, data)
+        self.store(path)
+
+    def add_marker(self, path: str) -> None:
+        """Create an empty file in an existing directory. It needs no lock, so a reader may do that."""
+        (self.disk.root / path).touch()
+        # The next backup opens it, perhaps as another user.
+        with suppress(OSError):
+            (self.disk.root / path).chmod(0o644)
+
+    def remove_marker(self, path: str) -> None:
+        (self.disk.root / path).unlink(missing_ok=True)
+
+
+class Bucket(Place):
+    """A prefix in an object store. `disk` is a temporary directory."""
+
+    checks_itself = True
+
+    def __init__(self, uri: str, disk: RealDisk) -> None:
+        from pyarrow import fs  # loading its S3 client takes a while
+
+        super().__init__(_without_keys(uri), disk)
+        self._fs = fs
+        self._uri = uri
+        with self._errors():
+            self._remote, root = _connect(uri)
+        self._root: str = root.rstrip("/")
+
+    def sizes(self, directory: str) -> dict[str, int]:
+        selector = self._fs.FileSelector(f"{self._root}/{directory}".rstrip("/"), allow_not_found=True)
+        with self._errors():
+            return {info.base_name: info.size or 0 for info in self._remote.get_file_info(selector)}
+
+    def files_below(self, directory: str) -> set[str]:
+        selector = self._fs.FileSelector(f"{self._root}/{directory}", allow_not_found=True, recursive=True)
+        with self._errors():
+            found = self._remote.get_file_info(selector)
+        return {info.path.removeprefix(f"{self._root}/") for info in found if info.is_file}
+
+    def fetch(self, path: str) -> None:
+        target = self.disk.root / path
+        with self._errors():
+            if target.exists() or not self._remote.get_file_info(f"{self._root}/{path}").is_file:
+                return
+            target.parent.mkdir(parents=True, exist_ok=True)
+            with (
+                self._remote.open_input_stream(f"{self._root}/{path}", compression=None) as source,
+                target.open("wb") as copy,
+            ):
+                shutil.copyfileobj(source, copy, _COPY_BYTES)
+
+    def store(self, path: str) -> None:
+        """Upload under a name that readers ignore, and then rename.
+
+        Arrow cannot abort an upload. It completes an abandoned one with the bytes that it has got.
+        """
+        target, upload = f"{self._root}/{path}", f"{self._root}/{_UPLOAD_PREFIX}{uuid4().hex}"
+        with self._errors():
+            if self.disk.size(path) > _RENAME_MAX_BYTES:
+                self._upload(path, target)
+            else:
+                try:
+                    self._upload(path, upload)
+                    self._remote.move(upload, target)
+                except BaseException:
+                    with suppress(OSError):
+                        self._remote.delete_file(upload)
+                    raise
+        self.release(path)
+
+    def _upload(self, path: str, target: str) -> None:
+        with (
+            (self.disk.root / path).open("rb") as source,
+            self._remote.open_output_stream(target, compression=None) as copy,
+        ):
+            shutil.copyfileobj(source, copy, _COPY_BYTES)
+
+    def release(self, path: str) -> None:
+        self.disk.remove(path)
+
+    def remove(self, path: str) -> None:
+        with self._errors():
+            self._remote.delete_file(f"{self._root}/{path}")
+        self.release(path)
+
+    def remove_directory(self, path: str) -> None:
+        with self._errors():
+            self._remote.delete_dir(f"{self._root}/{path}")
+
+    def add_marker(self, path: str) -> None:
+        with self._errors():
+            self._remote.open_output_stream(f"{self._root}/{path}", compression=None).close()
+
+    def remove_marker(self, path: str) -> None:
+        with self._errors(), suppress(FileNotFoundError):
+            self._remote.delete_file(f"{self._root}/{path}")
+
+    @contextmanager
+    def _errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, ValueError) as error:
+            raise CommandRefused(
+                f"{self.name}: {_hide_keys(str(error), self._uri)}. The bucket must exist; AWS_ENDPOINT_URL, "
+                "AWS_DEFAULT_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY say how to reach it"
+            ) from None
+
+
+def _connect(uri: str) -> tuple[Any, str]:
+    """The client for a bucket, and the path of the address in it."""
+    from pyarrow import fs
+
+    found: tuple[Any, str] = fs.FileSystem.from_uri(uri)
+    return found
+
+
+def _without_keys(address: str) -> str:
+    return _KEYS.sub("", address, count=1).partition("?")[0]
+
+
+def _hide_keys(text: str, address: str) -> str:
+    """Remove an address's key and secret from a message of the S3 client."""
+    text, keys = text.replace(address, _without_keys(address)), _KEYS.search(address)
+    if keys is None:
+        return text
+    key, _, secret = keys[1].partition(":")
+    for hidden in filter(None, (secret, unquote(secret), key, unquote(key))):
+        text = text.replace(hidden, "***")
+    return text
+
+
+def _keep_from_others(path: Path) -> None:
+    # Some shares and exFAT have no permissions for each file. `is_open_to_others` notices that.
+    with suppress(OSError):
+        path.chmod(path.stat().st_mode & ~0o077)
+
+
+@contextmanager
+def scratch_disk() -> Iterator[RealDisk]:
+    """A temporary directory that only this user can read."""
+    with tempfile.TemporaryDirectory(prefix="iotdb-cluster-") as name, closing(RealDisk(Path(name))) as disk:
+        yield disk
+
+
+@contextmanager
+def open_place(
+    name: str, what: str, marks: Collection[str], *, to_write: bool, is_private: bool = False
+) -> Iterator[Place]:
+    """A directory or an `s3://` address that is empty, or has one of the names in `marks`. Raises `CommandRefused`.
+
+    A directory to write to is created and locked. If it `is_private`, only the owner may enter the subdirectories
+    `marks`. The directory itself keeps its permissions unless it is new, because it may be a mount point.
+    """
+    if name.startswith("s3://"):
+        with scratch_disk() as disk:
+            bucket = Bucket(name, disk)
+            _check_content(bucket, what, marks)
+            yield bucket
+        return
+    if "://" in name:
+        raise CommandRefused(f"{_without_keys(name)} is neither a directory nor an address that begins with s3://")
+    root = Path(name)
+    is_new = not root.exists()
+    if not (root.is_dir() or (is_new and to_write)):
+        raise CommandRefused(f"{name} is not a directory")
+    _check_content(Place(name, RealDisk(root, read_only=True)), what, marks)
+    try:
+        disk = RealDisk(root, read_only=not to_write, foreign=_FOREIGN_NAME)
+    except StartRefused as error:
+        raise CommandRefused(f"{error}: wait until it has finished") from error
+    with closing(disk):
+        if is_private and to_write:
+            if is_new:
+                _keep_from_others(root)
+            for mark in marks:
+                disk.make_directory(mark)
+                _keep_from_others(root / mark)
+        yield Place(name, disk, is_private=is_private)
+
+
+def _check_content(place: Place, what: str, marks: Collection[str]) -> None:
+    names = {
+        name
+        for name in place.sizes("")
+        if not (name == LOCK_FILE or name.startswith(_UPLOAD_PREFIX) or _FOREIGN_NAME.fullmatch(name))
+    }
+    if names and names.isdisjoint(marks):
+        raise CommandRefused(f"{place.name} is not empty, and not {what} of iotdb-cluster: it has {min(names)}")

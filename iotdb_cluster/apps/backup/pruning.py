@@ -1,0 +1,103 @@
+"""Removes old generations, except those that a restore needs, and the last ones that have the rows of a lost file.
+
+A restore cannot lock the backup: a bucket has no locks, and an interrupted restore has no process. So it adds a marker,
+and then reads its generation. Pruning removes a generation, and then reads the markers again. Therefore either the
+restore fails before it has begun, or pruning sees the marker before it removes any data file.
+"""
+
+import hashlib
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from itertools import islice
+
+from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, number_of
+from iotdb_cluster.apps.backup.last_copies import last_copies
+from iotdb_cluster.cluster.metagroup.backups import Origin
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import CommandRefused, Corruption
+
+
+@dataclass(slots=True)
+class Hold:
+    """The claim of a restore on its generation."""
+
+    is_unfinished: bool
+    """True if a cluster may have a part of the restore. Then the marker stays when the command ends."""
+
+    @contextmanager
+    def until_finished(self) -> Iterator[None]:
+        """For the work that changes a cluster. If it fails, the marker stays for the repetition."""
+        self.is_unfinished = True
+        yield
+        self.is_unfinished = False
+
+
+@contextmanager
+def held(archive: Archive, name: str, task: Sequence[str], say: Callable[[str], None]) -> Iterator[Hold]:
+    """Keep a generation from being pruned. Runs with the same `task` share a marker, so a repetition removes it."""
+    token = hashlib.sha256(repr(list(task)).encode()).hexdigest()[:16]
+    try:
+        hold = Hold(is_unfinished=not archive.add_marker(name, token))
+    except (OSError, CommandRefused) as error:
+        say(f"the backup cannot be marked as in use, so run no 'backup --keep' there until this restore ends ({error})")
+        hold = None
+    if hold is None:
+        yield Hold(is_unfinished=False)
+        return
+    try:
+        yield hold
+    finally:
+        if not hold.is_unfinished:
+            archive.remove_marker(name, token)
+
+
+def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Corruption], None]) -> list[str]:
+    """Keep the newest readable generations, and those that are still needed. Returns a line about each older one.
+
+    `state` is that of the cluster. It knows its unfinished restores, even if they could not write a marker.
+    """
+    oldest = min((number_of(each.name) for each in islice(archive.readable(on_damage), keep)), default=0)
+    old = [name for name in archive.names() if number_of(name) < oldest]
+    reasons = _reasons_of_losses(archive) | _reasons_of_restores(archive, state)
+    for name in [name for name in old if name not in reasons]:
+        path = f"{GENERATIONS}/{name}"
+        content = archive.place.read(path)
+        archive.place.remove(path)
+        if name in archive.markers():
+            reasons = _reasons_of_restores(archive, state) | reasons
+            archive.place.write(path, content)
+    archive.remove_files_except(archive.readable(lambda damage: None))
+    left = set(archive.names())
+    return [
+        f"generation {number_of(name)} is kept: {reasons.get(name, 'a restore needs it')}"
+        if name in left
+        else f"removed generation {number_of(name)}"
+        for name in old
+    ]
+
+
+def _reasons_of_losses(archive: Archive) -> dict[str, str]:
+    place = archive.place.name
+    advice: dict[str, list[str]] = {}
+    for copy in last_copies(archive.readable(lambda damage: None)):
+        advice.setdefault(copy.name, []).append(copy.advice(place))
+    return {
+        name: f"{'. '.join(sentences)}. Once a newer backup has them, delete {place}/{GENERATIONS}/{name}"
+        for name, sentences in advice.items()
+    }
+
+
+def _reasons_of_restores(archive: Archive, state: MetaState) -> dict[str, str]:
+    reasons = {
+        name: f"a restore of it runs, or was interrupted. If that was given up, delete {archive.place.name}/{marker}"
+        for name, marker in archive.markers().items()
+    }
+    for restore in state.backups.restores:
+        origin = Origin.parse(restore.origin)
+        if not restore.is_done and origin.cluster == state.cluster_id.hex():
+            reasons[origin.generation] = (
+                f"{restore.path} is half restored from it. Finish that restore, or give it up with "
+                f"DROP DATABASE {restore.path}"
+            )
+    return reasons

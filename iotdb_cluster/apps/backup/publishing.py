@@ -1,0 +1,215 @@
+"""Brings a copy for analysts up to date (docs/analyse.md).
+
+A day is made again if a data file or a deletion that concerns it is new or gone. It is replaced only if it differs.
+"""
+
+import hashlib
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any
+
+from iotdb_cluster.apps.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, DayFormat, by_day
+from iotdb_cluster.apps.backup.device_tags import DeviceTags
+from iotdb_cluster.apps.backup.expired_points import published_schema, widened_columns, with_expired_rows
+from iotdb_cluster.apps.backup.parts import OfferedPart, Part, expired_times, losses_in
+from iotdb_cluster.apps.backup.progress import Progress
+from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
+from iotdb_cluster.apps.backup.rows import final_rows, interleaved
+from iotdb_cluster.apps.backup.saved_rows import runs_in
+from iotdb_cluster.apps.backup.sources import RunningCluster
+from iotdb_cluster.cluster.metagroup.continuous_queries import latest_expiry
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.wording import counted
+
+WINDOW_BYTES = 256 << 20
+"""About so many bytes of data files are in the temporary directory at a time."""
+_Input = tuple[OfferedPart, DataFile]
+
+
+@dataclass(slots=True)
+class _Update:
+    """The state of one attempt to publish a database."""
+
+    path: str
+    form: DayFormat
+    expired: dict[str, int]
+    """Empty unless the copy keeps expired points."""
+    days: set[int]
+    """The days that have a file."""
+    changed: set[int] = field(default_factory=set)
+
+    def may_have_expired_rows(self, day: int) -> bool:
+        return day in self.days and day <= _last_expired_day(self.expired, self.form)
+
+
+@dataclass(frozen=True, slots=True)
+class Publisher:
+    source: RunningCluster
+    copy: PublishedCopy
+    scratch: RealDisk
+    progress: Progress
+
+    def publish(self, path: str) -> tuple[int, int]:
+        """Returns how many days of a database have changed, and how many it has."""
+        copy, directory = self.copy, self.copy.directory_of(path)
+        if copy.records.get(path, Record()).cluster not in ("", self._cluster):
+            raise CommandRefused(
+                f"{copy.place.name}/{directory} is the copy of another cluster: choose a new directory"
+            )
+        changed: set[int] = set()
+        self.source.use_together(path, partial(self._update, changed, path))
+        if directory != path:
+            self.progress.say(f"{path} is in {directory}, because the name of another copy differs only in case")
+        days = set(copy.records[path].days)
+        for day in sorted(days.intersection(OUTSIDE_CALENDAR)):
+            self.progress.say(
+                f"{path} has times outside the years 1 to 9999, probably in a wrong unit. These rows are set aside in "
+                f"{copy.place.name}/{copy.path_of(path, day)}"
+            )
+        return len(changed.difference(OUTSIDE_CALENDAR)), len(days.difference(OUTSIDE_CALENDAR))
+
+    def dropped(self) -> list[str]:
+        """The databases in the copy that this cluster no longer has."""
+        own = [path for path, record in self.copy.records.items() if record.cluster == self._cluster]
+        return [path for path in own if path not in self.source.state.databases]
+
+    @property
+    def _cluster(self) -> str:
+        return self.source.state.cluster_id.hex()
+
+    def _update(self, changed: set[int], path: str, parts: Sequence[OfferedPart]) -> None:
+        before = self.copy.records.get(path, Record())
+        update = self._prepare(path, parts, before)
+        update.changed, form = changed, update.form
+        for loss in sorted(losses_in(parts)):
+            if not self.copy.knows(loss):
+                self._save_last_copy(update, loss)
+        days_of = {(part, file): form.days_of(file) for part in parts for file in part.content.files}
+        inputs = {_input_digest(*each): days for each, days in days_of.items()}
+        columns = self._columns_digest(path, form, parts)
+        spans = [*before.stale, *((day, day) for day in update.days.symmetric_difference(before.days))]
+        spans += [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
+        # The gaps between the gaps are the same days, sorted and joined.
+        stale = spans_without(spans_without(spans)) if columns == before.columns else [ALL_DAYS]
+        self.copy.save(path, replace(before, cluster=self._cluster, stale=stale, expired=update.expired))
+
+        windows = _windows(stale, days_of)
+        self.progress.begin(path, sum(file.rows for _, files in windows for _, file in files))
+        unmade = {day for day in update.days if any(first <= day <= last for first, last in stale)}
+        self.scratch.remove_directory("files")  # another replica has other files under the same names
+        for days, files in windows:
+            streams = [
+                self._rows(part, f"files/{number}", path, files, form.times_of(days))
+                for number, part in enumerate(parts)
+            ]
+            rows = streams[0] if len(streams) == 1 else interleaved(streams, form.rows_in_memory)
+            for day, tables in by_day(rows, form, self.scratch.root / "spill"):
+                unmade.discard(day)
+                self._make_day(update, day, tables)
+            self.progress.advance(sum(file.rows for _, file in files))
+        for day in sorted(unmade):
+            self._make_day(update, day, ())
+        nodes = sorted(self.source.preferred.items())
+        self.copy.save(path, Record(self._cluster, nodes, inputs, sorted(update.days), [], columns, update.expired))
+
+    def _prepare(self, path: str, parts: Sequence[Part], before: Record) -> _Update:
+        copy, state = self.copy, self.source.state
+        series = [one.schema for part in parts for database in part.content.databases for one in database.series]
+        new_form = partial(DayFormat, series, DeviceTags(runs_in(parts), state.tag_keys), state.precision)
+        expired = latest_expiry(before.expired, expired_times(state, path, parts)) if copy.keeps_expired else {}
+        update = _Update(path, new_form(), expired, copy.days_of(path))
+        # All days have the same columns. After an interrupted run, the oldest day still has those of the kept rows.
+        if kept := [copy.path_of(path, day) for day in sorted(update.days) if update.may_have_expired_rows(day)]:
+            widened = widened_columns(copy.place, kept, update.form)
+            update.form = new_form(published_schema(copy.place, kept[0]), widened)
+        return update
+
+    def _save_last_copy(self, update: _Update, loss: FileLoss) -> None:
+        lost_days = [(update.form.day_at(span.first), update.form.day_at(span.last)) for span in loss.spans]
+        days = [day for day in sorted(update.days) if any(first <= day <= last for first, last in lost_days)]
+        directory = self.copy.save_before_loss(update.path, days, loss)
+        if days:
+            self.progress.say(
+                f"{update.path} has lost a data file. {self.copy.place.name}/{directory} keeps "
+                f"{counted(len(days), 'day')} from before that, which may be the last copy of the lost points"
+            )
+
+    def _columns_digest(self, path: str, form: DayFormat, parts: Sequence[Part]) -> str:
+        """If it changes, every day may differ."""
+        of_series = sorted((device, tags) for device, tags in form.tags.of_series.items() if tags)
+        of_paths = self.source.state.tag_keys.below(path)
+        # While other devices keep the old type, a widening moves values between columns that both exist.
+        widened = sorted(
+            (device, sorted(keys)) for part in parts for device, keys in part.widened_series().of_device.items()
+        )
+        return _digest(form.schema.names, form.schema.types, of_series, of_paths, self.copy.keeps_expired, *widened)
+
+    def _rows(self, part: OfferedPart, root: str, path: str, inputs: list[_Input], span: Span) -> Iterator[DeviceRows]:
+        """Pull the files of one part among `inputs`, and remove its other ones."""
+        directory, files = f"{root}/{path}", [file for owner, file in inputs if owner is part]
+        for name in set(self.scratch.list_directory(directory)) - {file.name for file in files}:
+            self.scratch.remove(f"{directory}/{name}")
+        for file in files:
+            part.pull(file, self.scratch, f"{directory}/{file.name}")
+        return final_rows(self.scratch, root, files, part.content.deletions, part.widened_series(), span, part.buckets)
+
+    def _make_day(self, update: _Update, day: int, tables: Iterable[Any]) -> None:
+        """Give a day the rows that the cluster has, and its expired ones. Without any row, it is removed."""
+        copy, path, new = self.copy, update.path, self.scratch.root / DAY_FILE
+        if update.may_have_expired_rows(day):
+            tables = with_expired_rows(tables, copy.place, copy.path_of(path, day), update.expired, update.form)
+        with new.open("wb") as file:
+            row_count = update.form.write(day, tables, file)
+        if row_count:
+            update.days.add(day)
+            if copy.replace_day(path, day, new):
+                update.changed.add(day)
+        else:
+            copy.remove_day(path, day)
+            update.days.remove(day)
+            update.changed.add(day)
+
+
+def _last_expired_day(expired: dict[str, int], form: DayFormat) -> int:
+    until = max(expired.values(), default=LEAST_TIME)
+    return BEFORE_CALENDAR - 1 if until == LEAST_TIME else form.day_at(until)
+
+
+def _digest(*values: object) -> str:
+    return hashlib.sha256(repr(values).encode()).hexdigest()[:32]
+
+
+def _input_digest(part: Part, file: DataFile) -> str:
+    """The version is part of it, because a later file may repeat an earlier one, and overwrite others."""
+    hiding = [
+        (each.path, each.since, each.until, sorted(each.buckets or ()), *sorted(each.exceptions))
+        for each in part.content.deletions
+        if each.hides_in(file.clean, file.min_time, file.max_time)
+    ]
+    return _digest(file.digest, file.version, sorted(part.buckets), hiding)
+
+
+def _windows(stale: Sequence[Span], days_of: dict[_Input, Span]) -> list[tuple[Span, list[_Input]]]:
+    """Divide the stale days into spans, each with the files that it needs."""
+    windows = []
+    for first, last in stale:
+        files = sorted(
+            (file for file, days in days_of.items() if days[0] <= last and first <= days[1]), key=days_of.__getitem__
+        )
+        starts, size = [first], 0
+        for file in files:
+            if size > WINDOW_BYTES and days_of[file][0] > starts[-1]:
+                starts.append(days_of[file][0])
+                size = 0
+            size += file[1].size
+        for start, end in zip(starts, [*starts[1:], last + 1], strict=True):
+            needed = [file for file in files if days_of[file][0] < end and start <= days_of[file][1]]
+            windows.append(((max(start, BEFORE_CALENDAR), min(end - 1, AFTER_CALENDAR)), needed))
+    return windows

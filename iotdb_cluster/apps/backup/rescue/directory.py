@@ -1,0 +1,73 @@
+"""Reads the identity and the log of a stopped node, as far as they can be read."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
+from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
+from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
+from iotdb_cluster.errors import CommandRefused, Corruption
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
+from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, decode_identity
+from iotdb_cluster.storage.logstore.journal_reader import read_journal
+from iotdb_cluster.storage.logstore.remains import LogRemains, read_remains
+from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class NodeDirectory:
+    disk: RealDisk
+    identity: Identity | None
+    """None if it is damaged."""
+    whole_logs: Mapping[GroupId, RecoveredGroup]
+    """The replicas of the node. It is empty if the log is damaged."""
+    remains: Mapping[GroupId, LogRemains]
+    """What the log has of each replica, whether it is damaged or not."""
+
+    @property
+    def node(self) -> NodeId:
+        """0 if the identifier is lost. A backup only uses it to ask the same replica again."""
+        return NodeId(0) if self.identity is None else self.identity.identifier
+
+
+def read_directory(path: Path, findings: RescueFindings) -> NodeDirectory:
+    """Raises `CommandRefused`, or `StartRefused` if this release cannot open the directory."""
+    disk = RealDisk(path, read_only=True)
+    if is_in_use(path / LOCK_FILE):
+        raise CommandRefused(f"{path}: the node runs. Stop it, or make the backup without --from-dir")
+    if not (disk.exists(IDENTITY_FILE) or disk.exists("raft") or _stored_groups(disk)):
+        raise CommandRefused(f"{path} is not the data directory of a node: it has no file 'identity'")
+    identity = None
+    try:
+        identity = decode_identity(read_stored(disk, IDENTITY_FILE))
+    except Corruption as damage:
+        findings.note_damage(path, damage)
+    try:
+        logs = _whole_logs(disk, identity)
+    except Corruption as damage:
+        findings.note_damage(path, damage)
+        without_entries = dict.fromkeys([META_GROUP, *_stored_groups(disk)], LogRemains())
+        return NodeDirectory(disk, identity, {}, without_entries | read_remains(disk, "raft", damage))
+    remains = {group: LogRemains(log.snapshot, log.entries, may_lack_end=False) for group, log in logs.items()}
+    return NodeDirectory(disk, identity, logs, remains)
+
+
+def _stored_groups(disk: RealDisk) -> list[GroupId]:
+    return [GroupId(int(name)) for name in disk.list_directory("data") if name.removeprefix("-").isdecimal()]
+
+
+def _whole_logs(disk: RealDisk, identity: Identity | None) -> dict[GroupId, RecoveredGroup]:
+    """Read the log with the checks of a start."""
+    logs = {group: log.recovered() for group, log in read_journal(disk, "raft").groups.items()}
+    if not logs and _stored_groups(disk):
+        raise Corruption("raft", 0, "there is data, but no log")
+    if identity is not None:
+        manifests = read_manifests(disk)
+        check_log_end(disk, identity, manifests, logs)
+        if not supports(identity.format, Feature.CONVERTED_DIRECTORIES):
+            has_format_1(manifests, logs)
+    return {group: log for group, log in logs.items() if log.present}

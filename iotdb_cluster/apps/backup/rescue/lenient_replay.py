@@ -1,0 +1,247 @@
+"""Applies log entries to a store that lacks the effects of some earlier ones.
+
+A node would refuse a write whose series, database or slot it does not know. Here, the entry that created them may be
+lost. So a write creates what it needs, and in case of doubt, points stay.
+"""
+
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from functools import cached_property
+
+from iotdb_cluster.apps.backup.rescue.logged_writes import (
+    SeriesKey,
+    filled_columns,
+    fitting_types,
+    last_types,
+    plan_in,
+    wider_type_for,
+)
+from iotdb_cluster.apps.backup.rescue.store_copy import StoreCopy
+from iotdb_cluster.cluster.datagroup.entries import RoutedPlan, decode_entry
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.payloads.moves import GroupStep
+from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of, rows_of
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
+from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, are_rounded
+from iotdb_cluster.storage.partition.moves import Adoption, MoveStep
+from iotdb_cluster.types.block import Block, database_runs
+from iotdb_cluster.types.buckets import Buckets, bucket_of
+from iotdb_cluster.types.entries import CloseFile, Entry
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
+from iotdb_cluster.types.plans import (
+    BlockListPlan,
+    BlockPlan,
+    CreateSeriesPlan,
+    CreateTimeseriesPlan,
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    InsertPlan,
+    Plan,
+    SetStorageGroupPlan,
+    TabletPlan,
+    WidenPlan,
+    WidenStep,
+)
+from iotdb_cluster.types.schema import DataType, Measurement
+from iotdb_cluster.types.widening import can_widen, former_types, may_round, wider_types
+from iotdb_cluster.types.write_rules import V2020_WRITES
+
+_POINTS_AT_ONCE = 65_536
+
+
+class LenientReplay:
+    """`entries` are all that will be applied. A database of an unknown generation has `OLD_GENERATION`."""
+
+    def __init__(self, copy: StoreCopy, entries: Sequence[Entry], state: MetaState) -> None:
+        self._copy = copy
+        self._store = copy.store
+        self._entries = entries
+        self._state = state
+        self.guessed_series: list[str] = []
+        """The series whose type follows only from texts."""
+        self.replaced_series: list[str] = []
+        """The series that a lost entry had deleted, as later writes of another type show."""
+        self.refusals: list[str] = []
+        """Why writes were refused, in whole or in part. The node may have refused them, too."""
+
+    def apply(self, entry: Entry) -> None:
+        self._store.mark_applied(entry.id)
+        change = decode_entry(entry)
+        if isinstance(change, RoutedPlan):
+            self._apply_plan(change.plan, max(change.generations, default=OLD_GENERATION))
+        elif isinstance(change, GroupStep):
+            # The other steps delete the points of slots, and these are uncertain.
+            # A store without a context has taken all files of its directory, including those of moves.
+            if change.kind is MoveStep.INSTALL and self._store.context:
+                self._copy.apply(entry)
+        elif change is not None and not isinstance(change, Adoption | CloseFile):
+            self._apply_plan(change, OLD_GENERATION)
+
+    def _apply_plan(self, plan: Plan, generation: Generation) -> None:
+        if isinstance(plan, InsertPlan | TabletPlan | BlockPlan | BlockListPlan):
+            try:
+                self._write(plan)
+            except RequestError as refusal:
+                self.refusals.append(refusal.message)
+        else:
+            # Such a plan holds no points. It fails if its effect is there already, or if its series is unknown.
+            with suppress(RequestError):
+                self._change(plan, generation)
+
+    def _change(self, plan: Plan, generation: Generation) -> None:
+        match plan:
+            case CreateSeriesPlan(database):
+                self._create_database(database)
+            case CreateTimeseriesPlan(path):
+                self._database_of(path)
+            case WidenPlan(path, data_type, WidenStep.FINISH):
+                self._widen(path, data_type)  # The entry of its watch may be lost.
+                return
+            case DeletePlan() | DeleteTimeseriesPlan() | DeleteStorageGroupPlan() | ExpirePlan():
+                if any(self._is_newer(path, generation) for path in self._copy.slots.databases_met(plan.path)):
+                    return
+        self._store.apply(self._store.applied, plan, generation=generation)
+
+    def _is_newer(self, database: str, generation: Generation) -> bool:
+        """True if the store may hold a later generation of a database. A late deletion must not affect that one."""
+        if self._last_creations.get(database, 0) > self._store.applied.index:
+            return (self._store.generation_of(database) or OLD_GENERATION) > generation
+        known = (self._store.generation_of(database), self._state.generation_of(database))
+        return any(each is not None and each > generation for each in known)
+
+    @cached_property
+    def _last_creations(self) -> dict[str, LogIndex]:
+        plans = ((plan_in(entry), entry.index) for entry in self._entries)
+        return {plan.path: index for plan, index in plans if isinstance(plan, SetStorageGroupPlan)}
+
+    # -- writes
+
+    def _write(self, plan: InsertPlan | TabletPlan | BlockPlan | BlockListPlan) -> None:
+        if isinstance(plan, InsertPlan):
+            self._write_row(plan)
+        elif isinstance(plan, TabletPlan):
+            self._write_block(block_of_tablet(plan))
+        else:
+            if plan.database != ROOT:
+                self._create_database(plan.database)
+            for block in plan.blocks:
+                self._write_block(block)
+
+    def _write_row(self, row: InsertPlan) -> None:
+        device, names = names_of(row)
+        for name, text in zip(names, row.values, strict=False):
+            known = self._store.find(series_path(device, name))
+            if known is None:
+                data_type = self._last_types.get((device, name))
+                if data_type is None:
+                    data_type = self._fitting_types.get((device, name), DataType.TEXT)
+                    self.guessed_series.append(series_path(device, name))
+                self._create_series(device, V2020_WRITES.new_series(name, data_type))
+            elif (wider := wider_type_for(text, known.data_type)) is not None and self._widen(known.path, wider):
+                self.guessed_series.append(known.path)
+        self._run(row)
+
+    def _write_block(self, block: Block) -> None:
+        """Write a block database by database, so that a refused row costs no other."""
+        if not self._store.has_series(BlockPlan(ROOT, block)):
+            for device, column in filled_columns(block):
+                if column.data_type is not None:
+                    self._provide_series(device, block.rules.new_series(column.name, column.data_type, column.props))
+            block = self._in_wider_types(block)
+        for database, first, end in database_runs(block.devices, self._database_of):
+            is_whole = end - first == len(block.devices)
+            own = block if is_whole else block_of(rows_of(block, block.devices).of_devices(first, end))
+            try:
+                self._run(BlockPlan(database or ROOT, own))
+            except RequestError as refusal:
+                self.refusals.append(refusal.message)
+
+    def _provide_series(self, device: str, measurement: Measurement) -> None:
+        """Create a missing series. One of another type is widened, or gives way to the type of the last write."""
+        path = series_path(device, measurement.name)
+        known = self._store.find(path)
+        if known is not None:
+            given = measurement.data_type
+            last_type = self._last_types.get((device, measurement.name))
+            if given in (known.data_type, *former_types(known.data_type, known.props)):
+                return
+            if last_type in (given, *wider_types(given)) and self._widen(path, given):
+                return
+            if last_type is not given:
+                return
+            self.replaced_series.append(path)
+            self._run(DeleteTimeseriesPlan(path), frozenset({bucket_of(device)}))
+        self._create_series(device, measurement)
+
+    def _widen(self, path: str, data_type: DataType) -> bool:
+        """Repeat a widening that may be lost. False if the node cannot have done it."""
+        known = self._store.find(path)
+        if known is None or not can_widen(known.logical_type or known.data_type, data_type):
+            return False
+        if may_round(known.data_type, data_type) and self._has_rounded(path):
+            return False
+        for step in (WidenStep.WATCH, WidenStep.FINISH):
+            self._run(WidenPlan(path, data_type, step, "rescue"))
+        return True
+
+    def _has_rounded(self, path: str) -> bool:
+        with closing(self._store.open_series(path)) as reader:
+            while len(values := reader.next_batch(_POINTS_AT_ONCE)[1]):
+                if are_rounded(Column(values)).any():
+                    return True
+        return False
+
+    def _in_wider_types(self, block: Block) -> Block:
+        """The schema may be from after a widening that the log has later. A block that this would round stays."""
+        of_device: dict[str, WideKeys] = {}
+        for device, column in filled_columns(block):
+            known = self._store.find(series_path(device, column.name))
+            if known is not None and column.data_type is not None and can_widen(column.data_type, known.data_type):
+                of_device[device] = of_device.get(device, frozenset()) | {(column.name, known.data_type)}
+        if not of_device:
+            return block
+        rows = rows_of(block)
+        converted = WidenedSeries(of_device).convert(rows)
+        if _large_integers(converted) < _large_integers(rows):
+            return block
+        return block_of(converted, rules=block.rules)
+
+    @cached_property
+    def _last_types(self) -> dict[SeriesKey, DataType | None]:
+        return last_types(self._entries)
+
+    @cached_property
+    def _fitting_types(self) -> dict[SeriesKey, DataType]:
+        return fitting_types(self._entries)
+
+    def _create_series(self, device: str, measurement: Measurement) -> None:
+        self._run(CreateSeriesPlan(self._database_of(device), (device,), (measurement,), is_copy=True))
+
+    def _database_of(self, path: str) -> str:
+        """The database of a device or series. If nothing names one, it is the first level below the root."""
+        database = self._copy.slots.owner(path) or self._state.claimed_database_of(path) or ".".join(nodes_of(path)[:2])
+        self._create_database(database)
+        return database
+
+    def _create_database(self, path: str) -> None:
+        """Create a missing database. If the meta group has it, those above or below it had been dropped."""
+        if self._store.has_database(path):
+            return
+        if path in self._state.databases:
+            nested = [other for other in self._store.databases() if is_prefix(other, path) or is_prefix(path, other)]
+            self._store.release_databases(self._store.applied, nested)
+        self._run(SetStorageGroupPlan(path))
+
+    def _run(self, plan: Plan, buckets: Buckets | None = None) -> None:
+        self._store.apply(self._store.applied, plan, buckets)
+
+
+def _large_integers(rows: DeviceRows) -> int:
+    """The number of INT64 values that a DOUBLE cannot hold."""
+    return sum([int(are_rounded(column).sum()) for key, column in rows.columns.items() if key[1] is DataType.INT64])

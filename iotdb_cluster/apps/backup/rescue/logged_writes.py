@@ -1,0 +1,83 @@
+"""What the writes in a log say about their series and times, when no schema does."""
+
+from collections.abc import Iterable, Iterator
+from itertools import compress
+
+import numpy as np
+
+from iotdb_cluster.cluster.datagroup.entries import Change, RoutedPlan, decode_entry
+from iotdb_cluster.storage.columns.blocks import ENDS, counts_of, present_of
+from iotdb_cluster.storage.columns.values import CONVERTERS
+from iotdb_cluster.types.block import Block, BlockColumn
+from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan, WidenPlan, WidenStep
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import wider_types
+
+_TYPES_OF_TEXTS = (DataType.INT64, DataType.DOUBLE, DataType.BOOLEAN, DataType.TEXT)
+
+SeriesKey = tuple[str | None, str | None]
+"""A device and a measurement."""
+
+
+def plan_in(entry: Entry) -> Change:
+    """What an entry does, without the slots and generations that it names."""
+    change = decode_entry(entry)
+    return change.plan if isinstance(change, RoutedPlan) else change
+
+
+def filled_columns(block: Block) -> Iterator[tuple[str, BlockColumn]]:
+    """Each device of a block with each column in which it has a value."""
+    ends = np.frombuffer(block.row_ends, ENDS)
+    for column in block.columns:
+        devices: Iterable[str] = block.devices
+        if (present := present_of(column, block.rows)) is not None:
+            devices = compress(devices, np.logical_or.reduceat(present, ends - counts_of(ends)))
+        yield from ((device, column) for device in devices)
+
+
+def last_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType | None]:
+    """The type of each series in the last block that writes to it, or in a later widening."""
+    types: dict[SeriesKey, DataType | None] = {}
+    for plan in map(plan_in, entries):
+        if isinstance(plan, BlockPlan | BlockListPlan):
+            for block in plan.blocks:
+                types |= {(device, column.name): column.data_type for device, column in filled_columns(block)}
+        elif isinstance(plan, WidenPlan) and plan.step is WidenStep.FINISH:
+            types[split_series(plan.path)] = plan.data_type
+    return types
+
+
+def fitting_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType]:
+    """For each series, the first type that takes all its values in the rows of IoTDB 0.10. These are only texts."""
+    fitting: dict[SeriesKey, list[DataType]] = {}
+    for row in (plan for plan in map(plan_in, entries) if isinstance(plan, InsertPlan)):
+        for name, text in zip(row.measurements, row.values, strict=False):
+            types = fitting.get((row.device, name), _TYPES_OF_TEXTS)
+            fitting[row.device, name] = [each for each in types if text is None or _fits(text, each)]
+    return {key: types[0] for key, types in fitting.items() if types}
+
+
+def wider_type_for(text: str | None, data_type: DataType) -> DataType | None:
+    """The type to which a series must have been widened if it has taken this text. None if it need not, or cannot."""
+    if text is None or _fits(text, data_type):
+        return None
+    return next((wider for wider in wider_types(data_type) if _fits(text, wider)), None)
+
+
+def _fits(text: str, data_type: DataType) -> bool:
+    try:
+        CONVERTERS[data_type](text)
+    except ValueError:
+        return False
+    return True
+
+
+def written_times(entries: Iterable[Entry]) -> Iterator[int]:
+    """The greatest timestamp of each entry that writes points."""
+    for plan in map(plan_in, entries):
+        if isinstance(plan, InsertPlan):
+            yield plan.time
+        elif isinstance(plan, BlockPlan | BlockListPlan):
+            yield max(int(np.frombuffer(block.times, "<i8").max()) for block in plan.blocks)

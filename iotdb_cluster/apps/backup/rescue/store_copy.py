@@ -1,0 +1,81 @@
+"""Applies the log of a stopped replica to a copy of its store. The node's own directory is only read."""
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from iotdb_cluster.cluster.controllers.startup.group_maker import store_directory
+from iotdb_cluster.cluster.datagroup.entries import apply_change, decode_entry
+from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import Corruption, RequestError
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.partition.moves import GroupSlots
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, read_stored
+from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.identity import NodeId
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayedGroup:
+    """A replica after its whole log, with everything in files."""
+
+    node: NodeId
+    source: Path
+    """The directory of its node."""
+    directory: str
+    """Its copy on the scratch disk."""
+    slots: GroupSlots | None
+    """None if damage has made them uncertain."""
+    manifest: Manifest
+
+
+def link_files(disk: RealDisk, header: NodeId, scratch: RealDisk, directory: str) -> None:
+    """Make a directory that a store may change. Data files never change, so they are only linked."""
+    original = disk.root / store_directory(header)
+    for path in (path for path in original.rglob("*") if path.is_file()):
+        target = scratch.root / directory / path.relative_to(original)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        if path.suffix == DATA_FILE_SUFFIX:
+            target.symlink_to(path.resolve())
+        elif path.suffix not in (".part", ".tmp"):
+            # If the store needs a file with a bad sector, it reports that file as missing.
+            with suppress(Corruption):
+                target.write_bytes(read_stored(disk, str(path.relative_to(disk.root))))
+
+
+class StoreCopy:
+    """The store in a directory that `link_files` has made. Raises `Corruption`."""
+
+    def __init__(self, scratch: RealDisk, directory: str, header: NodeId, state: MetaState) -> None:
+        settings = StoreSettings(precision=state.precision, format=state.format)
+        self.store = GroupStore.open(scratch, directory, settings, lambda work: work())
+        assert state.bootstrap is not None, "a bootstrapped cluster has a bootstrap"
+        first = state.bootstrap.table
+        bootstrapped = first.slots_of(header) if header in first.identifiers else ()
+        self.slots = HeldSlots(bootstrapped, self.store.has_database, self.store.databases)
+        if self.store.context:
+            self.slots.restore(self.store.context)
+
+    def apply(self, entry: Entry) -> None:
+        """Apply an entry as the node did. A refusal was its outcome there, too."""
+        with suppress(RequestError):
+            apply_change(self.store, self.slots, entry.id, decode_entry(entry))
+
+    def replay(self, entries: Iterable[Entry], apply: Callable[[Entry], None]) -> Manifest:
+        """Apply entries, and write everything to files. The result has the series."""
+        for entry in entries:
+            apply(entry)
+            if self.store.memory_bytes > self.store.memtable_limit_bytes:
+                self._flush()
+        self._flush()
+        return self.store.snapshot().manifest
+
+    def _flush(self) -> None:
+        job = self.store.begin_flush(self.store.applied, self.store.context)
+        job.run()
+        job.finish()

@@ -1,0 +1,71 @@
+"""The points of a database, from its data files: each once, after overwrites and deletions."""
+
+from collections.abc import Container, Iterable, Iterator, Sequence
+
+from iotdb_cluster.apps.backup.parts import ALL_BUCKETS
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.jobs.compaction import pieces_of
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
+from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
+from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.reader import load_index
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+
+def overlapping(files: Iterable[DataFile]) -> list[list[DataFile]]:
+    """Divide files into runs, by time, so that no file overlaps one of another run."""
+    runs: list[list[DataFile]] = []
+    end = LEAST_TIME - 1
+    for file in sorted(files, key=lambda file: file.min_time):
+        if file.min_time > end:
+            runs.append([])
+        runs[-1].append(file)
+        end = max(end, file.max_time)
+    return runs
+
+
+def final_rows(
+    disk: Disk,
+    directory: str,
+    files: Sequence[DataFile],
+    deletions: Sequence[Deletion],
+    widened: WidenedSeries,
+    span: tuple[int, int] = (LEAST_TIME, GREATEST_TIME),
+    buckets: Buckets = ALL_BUCKETS,
+    only: Container[str] | None = None,
+) -> Iterator[DeviceRows]:
+    """The rows of verified files in a span of time and some buckets, by device and time. Each column has a value.
+
+    `only` restricts them to some devices.
+    """
+    opened = OpenedFiles(disk, directory, 0, FileHealth())
+    sources = [(file, load_index(disk, directory, file)) for file in sorted(files, key=lambda file: file.version)]
+    widest = len({name for _, index in sources for name in index.columns})
+    devices = frozenset(device for _, index in sources for device in index.devices if is_in(device, buckets))
+    if only is not None:
+        devices = frozenset(device for device in devices if device in only)
+    own = [source for source in sources if not devices.isdisjoint(source[1].devices)]
+
+    def select(rows: DeviceRows) -> DeviceRows:
+        return widened.convert(select_devices(rows, devices))
+
+    pieces = [pieces_of(opened, source, deletions, span, select, devices) for source in own]
+    for rows in merged(pieces, StoreSettings().rows_per_row_group_with(widest)):
+        if len(kept := rows.with_values()):
+            yield kept
+
+
+def interleaved(streams: Iterable[Iterator[DeviceRows]], row_target: int) -> Iterator[DeviceRows]:
+    """Merge the final rows of the parts of a database."""
+
+    def piece(rows: DeviceRows) -> Piece:
+        return Piece((rows.devices[0], int(rows.times[0])), lambda: rows)
+
+    return merged([map(piece, stream) for stream in streams], row_target)

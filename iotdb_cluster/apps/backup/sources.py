@@ -1,0 +1,192 @@
+"""Where the points of a backup or a published copy come from, and the first such source: a running cluster."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from time import sleep
+from typing import Any, Protocol, TypeVar
+
+from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, uncovered
+from iotdb_cluster.client.failover import parse_address
+from iotdb_cluster.client.logins import Account, Login, Logins
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.cluster.datagroup.held_slots import slots_in
+from iotdb_cluster.cluster.metagroup.snapshot import decode_state
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import MalformedInput, RequestError, SlotMoving, StatusCode
+from iotdb_cluster.protocol.payloads.snapshots import decode_data_snapshot
+from iotdb_cluster.server.requests import old_drop
+from iotdb_cluster.storage.partition.moves import GroupSlots
+from iotdb_cluster.storage.timeseries.jobs.snapshots import decode_snapshot
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.types.buckets import Buckets
+
+T = TypeVar("T")
+Work = Callable[[OfferedPart], None]
+
+CALL_TIMEOUT_MS = 60_000
+READ_TIMEOUT_MS = 10_000
+"""After that time, another replica is asked."""
+ATTEMPTS = 8
+"""How often a part is offered again, because a node failed or its slot moved."""
+
+
+class Source(Protocol):
+    state: MetaState
+    """The databases, their times to live and tag keys, and the accounts."""
+
+    def use(self, path: str, work: Work) -> list[OfferedPart]:
+        """Call `work` with each part of a database, or with another if its replica fails meanwhile.
+
+        Returns the parts for which it succeeded. They have no bucket in common, and lack those that the source lacks.
+        """
+
+    def lost_to_drops(self) -> set[str]:
+        """The databases of `state` that were dropped, perhaps before `use` had all their parts."""
+
+
+class Calls(Protocol):
+    """The administrator's calls at the client ports of a cluster. All of them may be repeated."""
+
+    def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
+        """Call with the session's id before the arguments. Other nodes are tried until the time is over."""
+
+    def pause(self, seconds: float) -> None: ...
+
+
+class ClusterCalls:
+    """Implements `Calls`. After the first call, it also uses the nodes that were not named."""
+
+    def __init__(self, addresses: Sequence[tuple[str, int]], account: Account) -> None:
+        self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False)
+        others = map(parse_address, self.call("backupCatalog").nodes)
+        self.close()
+        self.logins = Logins(list(dict.fromkeys([*addresses, *others])), account, CALL_TIMEOUT_MS, direct=True)
+
+    def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
+        def attempt(login: Login, left_ms: int) -> Any:
+            return login.client.call(method, (login.session_id, *arguments), left_ms)
+
+        return self.logins.failover_for().run(attempt, repeatable=True, patient=True, timeout_ms=timeout_ms)
+
+    def pause(self, seconds: float) -> None:
+        sleep(seconds)
+
+    def close(self) -> None:
+        self.logins.close()
+
+
+def state_of(calls: Calls) -> MetaState:
+    return decode_state(calls.call("backupCatalog").state)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Offer:
+    """The store of one replica, and where its files are there."""
+
+    group: int
+    node: int
+    manifest: Manifest
+    slots: GroupSlots
+    paths: Mapping[str, str]
+    dropped: set[str]
+
+
+class RunningCluster:
+    """Implements `Source`. Each database has everything that was acknowledged before this object was made.
+
+    `preferred` names the replica to ask first in each data group.
+    """
+
+    def __init__(self, calls: Calls, preferred: Mapping[int, int]) -> None:
+        self._calls = calls
+        self.preferred = dict(preferred)
+        self.state = state_of(calls)
+        self._offers: list[_Offer] = []
+        """One offer serves all databases of its group, so that the group flushes only once."""
+        self._in_use: _Offer | None = None
+        self._doubtful: set[str] = set()
+
+    def use(self, path: str, work: Work) -> list[OfferedPart]:
+        def attempt() -> OfferedPart:
+            work(part := self._part(path, uncovered(parts)))
+            return part
+
+        parts: list[OfferedPart] = []
+        while uncovered(parts):
+            parts.append(self._retried(attempt))
+        return parts
+
+    def use_together(self, path: str, work: Callable[[list[OfferedPart]], None]) -> None:
+        """Call `work` with all parts of a database, again if a replica fails meanwhile."""
+
+        def attempt() -> None:
+            parts: list[OfferedPart] = []
+            while left := uncovered(parts):
+                parts.append(self._part(path, left))
+            work(parts)
+
+        self._retried(attempt)
+
+    def lost_to_drops(self) -> set[str]:
+        return self._doubtful & self._dropped()
+
+    def _dropped(self) -> set[str]:
+        """The databases of `state` that were dropped since, even if a write has created them again."""
+        catalog = self._calls.call("backupCatalog")
+        now = decode_state(catalog.state)
+        created = old_drop.created_since(self.state, catalog.createdAt or {})
+        living = {path for path in now.databases if now.generation_of(path) == self.state.generation_of(path)}
+        return set(self.state.databases) - (living - created)
+
+    def _retried(self, action: Callable[[], T]) -> T:
+        for attempt in range(1, ATTEMPTS):
+            try:
+                return action()
+            except RequestError as error:
+                # An offer ends with its node, or when it was not read for long. Then the others are old, too.
+                has_ended = error.code == StatusCode.PATH_NOT_EXIST_ERROR
+                is_damaged = error.code == StatusCode.STORAGE_ENGINE_ERROR or isinstance(error, MalformedInput)
+                if not (has_ended or is_damaged or is_transient(error)):
+                    raise
+                if self._in_use is not None and not (has_ended and attempt == 1):
+                    self.preferred[self._in_use.group] = -self._in_use.node
+                self._offers = [each for each in self._offers if not has_ended and each is not self._in_use]
+                self._calls.pause(attempt / 4)
+        return action()
+
+    def _part(self, path: str, left: Buckets) -> OfferedPart:
+        """A part with some of these buckets."""
+        self._in_use = None
+        offer = next((each for each in self._offers if self._served(each, path) & left), None)
+        offer = offer or self._new_offer(path, min(left))
+        if not (buckets := self._served(offer, path) & left):
+            self._offers.remove(offer)
+            raise SlotMoving(f"{path} moves to other nodes")
+        content = content_in(offer.manifest, self.state, path, buckets)
+        # A purge follows its DROP. So if the database still lived after the offer was made, the offer has all of it.
+        if path in offer.dropped or (old_drop.may_be_emptied(self.state) and not content.databases):
+            self._doubtful.add(path)
+        return OfferedPart(offer.node, content, buckets, partial(self._read, offer))
+
+    def _served(self, offer: _Offer, path: str) -> Buckets:
+        """The offer decides, because the database may have been spread or moved since `state`."""
+        slots = offer.slots.served(path)
+        if (buckets := offer.slots.slot_map.buckets_in(path, slots)) is not None:
+            return buckets
+        # Other groups may have rows of a new spread database before this one has heard of it.
+        return ALL_BUCKETS if slots and not self.state.slot_map.is_spread(path) else frozenset()
+
+    def _new_offer(self, path: str, bucket: int) -> _Offer:
+        group = self.state.group_of_bucket(path, bucket)
+        answer = self._calls.call("backupOffer", path, self.preferred.get(group, 0), bucket or None)
+        image, self.preferred[group] = decode_data_snapshot(answer.snapshot), answer.node
+        paths = {"/".join(file.path.split("/")[-2:]): file.path for _, slot in image.slots for file in slot.files}
+        manifest = decode_snapshot(image.extension)
+        self._offers.append(_Offer(group, answer.node, manifest, slots_in(manifest.context), paths, self._dropped()))
+        return self._offers[-1]
+
+    def _read(self, offer: _Offer, file: DataFile, offset: int) -> bytes:
+        path, self._in_use = offer.paths[file.directory_path], offer
+        chunk: bytes = self._calls.call("backupRead", offer.node, path, offset, timeout_ms=READ_TIMEOUT_MS)
+        return chunk

@@ -1,0 +1,74 @@
+"""Decides which databases stopped nodes had. Their meta log may be ahead of their data groups, or behind them."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+
+from iotdb_cluster.cluster.datagroup.entries import RoutedPlan, decode_entry
+from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.raft.log import RaftLog
+from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
+from iotdb_cluster.types.entries import PLAN_FORMATS
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import OLD_GENERATION
+from iotdb_cluster.types.plans import DeleteStorageGroupPlan
+
+
+def with_databases_of_groups(
+    state: MetaState, held: Iterable[DatabaseContent], logs: Iterable[RaftLog], say: Callable[[str], None]
+) -> MetaState:
+    """The state with the creations and DROPs that only the data groups show. `held` is what their stores have."""
+    found = {Dropped(each.path, each.generation) for each in held}
+    purged = {dropped for log in logs for dropped in _purges_in(log)}
+    # A late step of an old DROP looks like a purge, although its database may have lived on.
+    purged -= {each for each in found if each.generation == OLD_GENERATION}
+    left_out = {each for each in purged if state.generation_of(each.database) == each.generation}
+    for path, _ in left_out:
+        state = state.without_database(path)
+    for each in sorted(found, key=lambda one: (one.generation, one.database)):
+        path, generation = each
+        if state.generation_of(path) == generation:
+            continue
+        if each in purged or _has_seen_creation(state, each):
+            left_out.add(each)
+        elif generation != OLD_GENERATION:
+            state = _with_newer(state, each)
+        elif state.database_error(path) is None:
+            state = replace(state, databases=tuple(sorted({*state.databases, path})))
+    for path in sorted({path for path, _ in left_out}.difference(state.databases)):
+        say(f"{path} had been dropped, so what is left of it is not saved")
+    return state
+
+
+def with_all_databases(state: MetaState, held: Iterable[DatabaseContent]) -> MetaState:
+    """For a state that has lost entries. It proves no DROP, so each database that a store has is saved."""
+    for generation, path in sorted({(each.generation, each.path) for each in held}):
+        if path not in state.databases or generation > (state.generation_of(path) or OLD_GENERATION):
+            state = _with_newer(state, Dropped(path, generation))
+    return state
+
+
+def _purges_in(log: RaftLog) -> Iterator[Dropped]:
+    """A leader enters a purge only after the DROP is committed. So even an entry that was never applied proves it."""
+    for entry in log.entries(log.snapshot.index + 1, log.last_index):
+        names_generations = supports(PLAN_FORMATS.get(entry.kind, 0), Feature.DATABASE_GENERATIONS)
+        change = decode_entry(entry) if names_generations else None
+        _, generations, plan = change if isinstance(change, RoutedPlan) else ((), (), change)
+        if isinstance(plan, DeleteStorageGroupPlan):
+            yield Dropped(plan.path, max(generations, default=OLD_GENERATION))
+
+
+def _has_seen_creation(state: MetaState, database: Dropped) -> bool:
+    """True if the state is from after the creation of a generation. If it lacks that one, it has seen the DROP."""
+    return supports(state.format, Feature.DATABASE_GENERATIONS) and database.generation <= state.applied
+
+
+def _with_newer(state: MetaState, database: Dropped) -> MetaState:
+    """Add a database that was created after the state. All that was in its way had been dropped before."""
+    path, generation = database
+    for older in filter(None, (state.claimed_database_of(path), *state.databases_below(path))):
+        state = state.without_database(older)
+    paths = tuple(sorted({*state.databases, path}))
+    if generation == OLD_GENERATION:
+        return replace(state, databases=paths)
+    return replace(state, databases=paths, generations=state.generations.after_creation(path, generation))

@@ -1,0 +1,215 @@
+"""The directories of stopped nodes as the source of a backup. Nothing in them is changed.
+
+Each log is applied to its end, because its tail may have been acknowledged. Of several replicas of a group, the newest
+undamaged one is taken. If all are damaged, what is left of the newest one is saved.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from iotdb_cluster.apps.backup.parts import OfferedPart, content_in, uncovered
+from iotdb_cluster.apps.backup.rescue.damaged_group import GroupRescue
+from iotdb_cluster.apps.backup.rescue.damaged_meta import RescuedMeta, rescue_meta
+from iotdb_cluster.apps.backup.rescue.directory import read_directory
+from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
+from iotdb_cluster.apps.backup.rescue.replicas import StoppedReplica, furthest_remains, meta_state_of, replicas_in
+from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup, StoreCopy, link_files
+from iotdb_cluster.apps.backup.sources import Work
+from iotdb_cluster.apps.backup.stopped_databases import with_all_databases, with_databases_of_groups
+from iotdb_cluster.cluster.controllers.startup.group_maker import (
+    BOOTSTRAP_ID,
+    store_directory,
+)
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.transfer.pull import PULL_BYTES
+from iotdb_cluster.errors import CommandRefused, Corruption, MalformedInput
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.partition.moves import Rank
+from iotdb_cluster.storage.timeseries.jobs.move_content import move_content_of
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
+from iotdb_cluster.types.buckets import BUCKETS, bucket_of
+from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.generations import OLD_GENERATION
+from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, NodeId
+
+_UNCERTAIN = -2
+"""The rank of a replica with uncertain slots begins with this number. So any other holder of a bucket comes first."""
+
+
+class StoppedNodes:
+    """Implements `Source`. It writes to `scratch` only, and tells `findings` of damage. Raises `CommandRefused`."""
+
+    def __init__(self, directories: Sequence[Path], scratch: RealDisk, say: Callable[[str], None]) -> None:
+        self._scratch = scratch
+        self._say = say
+        self.findings = RescueFindings(say)
+        self._directories = [read_directory(path, self.findings) for path in directories]
+        self._replicas = replicas_in(self._directories, self.findings)
+        groups = {group for each in self._directories for group in each.remains}
+        self._meta = self._read_meta() if META_GROUP in groups else RescuedMeta(MetaState())
+        self.state = self._meta.state
+        if not self.state.is_bootstrapped:
+            raise CommandRefused(f"{directories[0]}: this node never belonged to a cluster, so it has no data")
+        self._replayed: dict[StoppedReplica, ReplayedGroup | None] = {}
+        self._rescued: dict[GroupId, ReplayedGroup] = {}
+        self._newest = {group: best for group in sorted(groups - {META_GROUP}) if (best := self._best_of(group))}
+        self._names = [self.state.slot_map, *(each.slots.slot_map for each in self._newest.values() if each.slots)]
+        held = [each for group in self._newest.values() for each in self._manifest_of(group).databases]
+        if self._meta.is_whole:
+            logs = [replica.log for replicas in self._replicas.values() for replica in replicas]
+            self.state = with_databases_of_groups(self.state, held, logs, say)
+        else:
+            self.state = with_all_databases(self.state, held)
+
+    def _read_meta(self) -> RescuedMeta:
+        if replicas := self._replicas.pop(META_GROUP, None):
+            return RescuedMeta(meta_state_of(replicas[0]))
+        directory, _ = furthest_remains(self._directories, META_GROUP)
+        return rescue_meta(directory, self.findings)
+
+    def _best_of(self, group: GroupId) -> ReplayedGroup | None:
+        """None if all replicas of a group are new and empty."""
+        if undamaged := next(self._readable(group), None):
+            self._note_newer_damaged(group, undamaged)
+            return undamaged
+        directory, last = furthest_remains(self._directories, group)
+        is_empty = last == BEFORE_FIRST and not directory.remains[group].may_lack_end
+        return None if is_empty else self._rescue(group)
+
+    def _note_newer_damaged(self, group: GroupId, taken: ReplayedGroup) -> None:
+        """A damaged replica may have the only copy of the last writes."""
+        directory, last = furthest_remains(self._directories, group)
+        if last > max(taken.manifest.covered, BOOTSTRAP_ID) and self.findings.has_damage_in(directory.disk.root):
+            self.findings.note_uncertain(
+                f"the damaged {directory.disk.root} has later entries of data group {group} than the replica that is "
+                "saved. Back it up by itself into another destination, and add its points with 'restore --merge'"
+            )
+
+    def use(self, path: str, work: Work) -> list[OfferedPart]:
+        """During a move, two groups hold a bucket. The one that has come further has its newest points."""
+        holders = self._holders(path, self._newest.items())
+        if len(holders) < BUCKETS:
+            # The directories may be copies from different moments: one after a release, and one before its install.
+            older = [(group, each) for group in self._newest for each in self._readable(group)]
+            holders = self._holders(path, older) | holders
+        regions: dict[GroupId, set[int]] = {}
+        for bucket in sorted(holders):
+            regions.setdefault(holders[bucket], set()).add(bucket)
+        parts: list[OfferedPart] = []
+        for group, region in regions.items():
+            is_known = self.state.slot_map.is_spread(path) or len(region) == BUCKETS
+            if (
+                is_known
+                and self._meta.is_whole
+                and any(self.state.group_of_bucket(path, bucket) != group for bucket in region)
+            ):
+                self._say(f"{path} was moving, or had moved, to other nodes. It lacks what was written there")
+            parts += self._use_region(path, group, frozenset(region), work)
+        return parts
+
+    def _use_region(self, path: str, group: GroupId, region: frozenset[int], work: Work) -> list[OfferedPart]:
+        """Take the buckets from the newest replica whose files of this database are undamaged."""
+        parts: list[OfferedPart] = []
+        has_met_damage = group in self._rescued
+
+        def candidates() -> Iterator[ReplayedGroup]:
+            yield from self._readable(group)
+            if has_met_damage:
+                yield self._rescue(group)
+
+        for each in candidates():
+            buckets = uncovered(parts).intersection(region, self._ranks(group, each, path))
+            content = content_in(self._manifest_of(each), self.state, path, buckets)
+            # An older replica that lacks the database must not make it look empty.
+            if buckets and (each is self._newest[group] or content.databases):
+                try:
+                    work(part := OfferedPart(each.node, content, buckets, partial(self._read, each)))
+                except (MalformedInput, Corruption) as error:
+                    has_met_damage = True
+                    what = error.what if isinstance(error, Corruption) else error.message
+                    files = f"{store_directory(NodeId(group))}/{path}"
+                    self.findings.note_damage(each.source, Corruption(files, 0, what))
+                else:
+                    parts.append(part)
+                    if has_met_damage and each is not self._rescued.get(group):
+                        self._note_newer_damaged(group, each)
+            if region.isdisjoint(uncovered(parts)):
+                break
+        return parts
+
+    def _manifest_of(self, replica: ReplayedGroup) -> Manifest:
+        """Damage may have hidden the generations of a replica's databases. Then they count as the present ones."""
+        if replica.slots is not None:
+            return replica.manifest
+        databases = [
+            replace(each, generation=max(each.generation, self.state.generation_of(each.path) or OLD_GENERATION))
+            for each in replica.manifest.databases
+        ]
+        return replace(replica.manifest, databases=tuple(databases))
+
+    def _holders(self, path: str, replicas: Iterable[tuple[GroupId, ReplayedGroup]]) -> dict[int, GroupId]:
+        """For each bucket that one of these replicas holds, the group in which its moves have come furthest."""
+        held = [
+            (rank, group, bucket) for group, each in replicas for bucket, rank in self._ranks(group, each, path).items()
+        ]
+        return {bucket: group for _, group, bucket in sorted(held)}
+
+    def _ranks(self, group: GroupId, replica: ReplayedGroup, path: str) -> dict[int, Rank]:
+        """The buckets of a database that a replica holds, and how far their moves have come there."""
+        slots = replica.slots
+        if slots is None:
+            return self._uncertain_ranks(group, replica, path)
+        is_spread = any(each.is_spread(path) for each in self._names)
+        states = [slots.state_of(slot) for slot in slots.slot_map.slots_of(path)]
+        if slots.slot_map.is_spread(path):
+            return {bucket: state.rank for bucket, state in enumerate(states) if state.is_held}
+        # It stopped before the database was spread. So it has the oldest points of all buckets, or nothing at all.
+        if not states[0].is_held or (is_spread and not move_content_of(replica.manifest, [path]).databases):
+            return {}
+        return dict.fromkeys(range(BUCKETS), (-1, states[0].move) if is_spread else states[0].rank)
+
+    def _uncertain_ranks(self, group: GroupId, replica: ReplayedGroup, path: str) -> dict[int, Rank]:
+        """Without its slots, a replica holds the buckets in which it has series, and those that its group owns."""
+        runs = [run for each in replica.manifest.databases if each.path == path for run in each.runs]
+        filled = {bucket_of(device) for run in runs for device in run.devices}
+        owned = {bucket for bucket in range(BUCKETS) if self.state.group_of_bucket(path, bucket) == group}
+        return {bucket: (_UNCERTAIN, 2 * (bucket in filled) + (bucket in owned)) for bucket in filled | owned}
+
+    def lost_to_drops(self) -> set[str]:
+        return set()
+
+    def _read(self, group: ReplayedGroup, file: DataFile, offset: int) -> bytes:
+        return read_stored(self._scratch, f"{group.directory}/{file.directory_path}", offset, PULL_BYTES)
+
+    def _readable(self, group: GroupId) -> Iterator[ReplayedGroup]:
+        """The replicas of a group that a node could open, newest first. Each log is applied when it is first needed."""
+        for place, replica in enumerate(self._replicas.get(group, ())):
+            if replica not in self._replayed:
+                self._replayed[replica] = self._replay(NodeId(group), replica, str(place))
+            if found := self._replayed[replica]:
+                yield found
+
+    def _replay(self, header: NodeId, replica: StoppedReplica, place: str) -> ReplayedGroup | None:
+        """None if the replica is damaged, or if nothing says which slots it had."""
+        if replica.covered == BEFORE_FIRST and not self._meta.has_first_table:
+            return None
+        entries = replica.unapplied()
+        self._say(f"{replica.disk.root}: applying {len(entries)} log entries of data group {header}")
+        directory = f"{place}/{store_directory(header)}"
+        link_files(replica.disk, header, self._scratch, directory)
+        try:
+            copy = StoreCopy(self._scratch, directory, header, self._meta.state)
+            manifest = copy.replay(entries, copy.apply)
+        except Corruption as damage:
+            original = damage.path.removeprefix(f"{place}/")
+            self.findings.note_damage(replica.disk.root, Corruption(original, damage.offset, damage.what))
+            return None
+        return ReplayedGroup(replica.node, replica.disk.root, directory, copy.slots.states, manifest)
+
+    def _rescue(self, group: GroupId) -> ReplayedGroup:
+        if group not in self._rescued:
+            directory, _ = furthest_remains(self._directories, group)
+            self._rescued[group] = GroupRescue(directory, group, self._meta, self._scratch, self.findings).run()
+        return self._rescued[group]

@@ -1,0 +1,55 @@
+"""The state of the whole cluster, from the reports of all nodes that respond."""
+
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.monitoring import READY
+from iotdb_cluster.apps.gateway.requests import Call
+from iotdb_cluster.apps.gateway.surveys import Surveyor
+from iotdb_cluster.client.admin.health.checks import OUTAGES
+from iotdb_cluster.client.admin.health.problem import Problem
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.status import status_of
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.report import group_name
+
+LOGIN_TIMEOUT_MS = 5_000
+
+
+def overview(surveyor: Surveyor, call: Call) -> Response:
+    """GET `/api/cluster`: what `iotdb-cluster status --json` prints, a verdict, and each node's checks and metrics."""
+    with call.session(timeout_ms=LOGIN_TIMEOUT_MS) as session:
+        survey = surveyor.survey(session)
+        # The reports of a survey need no login, so they name no database.
+        visible = session.report().databases
+    status = status_of(replace(survey, answers=[replace(each, databases=visible) for each in survey.answers]))
+    nodes = {
+        node: {
+            "version": report.version,
+            "disk_free_bytes": report.disk_free_bytes,
+            "disk_reserve_bytes": report.disk_reserve_bytes,
+            "checks": {check.name: check.fault(report) for check in READY},
+            "samples": [asdict(sample) for sample in report.samples],
+        }
+        for node, report in survey.reports.items()
+    }
+    health = {"state": _state(status.problems), "problems": [problem.message for problem in status.problems]}
+    members = _members(survey)
+    return JSONResponse({"cluster": status.as_json(), "nodes": nodes, "members": members, "health": health})
+
+
+def _state(problems: Sequence[Problem]) -> str:
+    if any(problem.kind in OUTAGES for problem in problems):
+        return "unavailable"
+    return "degraded" if problems else "healthy"
+
+
+def _members(survey: Survey) -> dict[str, Sequence[NodeId]]:
+    """The members of each group, including those that do not respond, even if none of them does."""
+    reports = survey.reports.values()
+    recorded = {group_name(header): members for header, members in survey.newest.group_members.items()}
+    # The view of the member that has applied the most comes last, and wins.
+    views = sorted((group for report in reports for group in report.groups), key=lambda group: group.last_applied)
+    return {**recorded, **{group_name(group.header): sorted({*group.members, *group.learners}) for group in views}}

@@ -1,0 +1,129 @@
+"""The process that reads one upload. It gets an `ImportTask` on standard input, and prints events as JSON Lines.
+
+A file may be made to exhaust its reader. Here that ends one process, and the gateway goes on serving the collectors.
+"""
+
+import json
+import math
+import os
+import resource
+import shutil
+import sys
+import threading
+import time
+from contextlib import suppress
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+
+from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
+from iotdb_cluster.apps.import_export.importer.importer import Progress, open_import
+from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
+from iotdb_cluster.apps.import_export.importer.loader import load
+from iotdb_cluster.client.cluster_secrets import tls_flags
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import ClusterError
+
+NICENESS = 5
+"""When CPU time is short, the writes of collectors go first."""
+KILL_FIRST = "1000"
+"""When the machine has no memory left, the kernel kills the process with the highest score."""
+PROGRESS_S = 0.1
+
+
+def _session_of(task: ImportTask) -> Session:
+    session = InternalSession(
+        task.nodes, task.user, task.password, timeout_ms=task.timeout_ms, time_zone=task.time_zone, dialect="2020"
+    )
+    session.set_login_options(forwarded=task.configuration)
+    return session
+
+
+class _ProgressPrinter:
+    """Prints the first progress of each step, and then at most one in `PROGRESS_S`."""
+
+    def __init__(self) -> None:
+        self._printed_at_s: dict[str, float] = {}
+
+    def report(self, step: str, progress: Progress) -> None:
+        now_s = time.monotonic()
+        if now_s - self._printed_at_s.get(step, -math.inf) >= PROGRESS_S:
+            self._printed_at_s[step] = now_s
+            _print({"step": step, **asdict(progress)})
+
+
+def main() -> None:
+    """The only argument is the temporary directory that the gateway has made for this process."""
+    task = ImportTask(*json.loads(sys.stdin.readline()))
+    threading.Thread(target=_exit_at_end_of_input, args=(sys.argv[1],), daemon=True).start()
+    tls_flags[:] = [task.tls_mode, *task.tls_files]
+    _limit_resources(task)
+    try:
+        _print(_outcome_of(task))
+    except MemoryError:
+        os._exit(OUT_OF_MEMORY)
+
+
+def _limit_resources(task: ImportTask) -> None:
+    os.nice(NICENESS)
+    with suppress(OSError):  # Some containers do not allow it.
+        Path("/proc/self/oom_score_adj").write_text(KILL_FIRST)
+    _lower_limit(resource.RLIMIT_CORE, 0)
+    _lower_limit(resource.RLIMIT_CPU, task.cpu_max_s)
+    if sys.platform == "linux":
+        # Unlike RLIMIT_AS, this does not count libraries, or address space that is only reserved.
+        _lower_limit(resource.RLIMIT_DATA, task.memory_max_mb << 20)
+
+
+def _lower_limit(kind: int, limit: int) -> None:
+    """Only the soft limit changes. At that of CPU time the kernel sends SIGXCPU, which tells the gateway the cause."""
+    soft, hard = resource.getrlimit(kind)
+    if soft == resource.RLIM_INFINITY or limit < soft:
+        resource.setrlimit(kind, (limit, hard))
+
+
+def _outcome_of(task: ImportTask) -> Event:
+    """The `layouts` as far as they were found, and an `error`, or unless this is a dry run the `result`."""
+    outcome: Event = {"layouts": []}
+    report = _ProgressPrinter().report
+    try:
+        with (
+            _session_of(task) as session,
+            open_import(
+                {task.name: Path(task.path)},
+                ImportOptions.from_json(task.options),
+                session.time_zone,
+                session,
+                skip_bad=task.skip_bad,
+                on_progress=partial(report, "reading"),
+                unpacked_max_bytes=task.unpacked_max_bytes,
+            ) as job,
+        ):
+            outcome["layouts"] = list(map(asdict, job.layouts))
+            if job.refusal is not None:
+                outcome["error"] = job.refusal.message
+            elif not task.is_dry_run:
+                outcome["result"] = asdict(load(job, session, on_progress=partial(report, "writing")))
+    except ClusterError as error:
+        outcome["error"] = str(error)
+    except OSError as error:
+        outcome["error"] = f"{task.name}: the gateway cannot use its temporary files: {error.strerror or error}"
+    return outcome
+
+
+def _print(event: Event) -> None:
+    sys.stdout.write(json.dumps(event) + "\n")
+    sys.stdout.flush()
+
+
+def _exit_at_end_of_input(directory: str) -> None:
+    while os.read(sys.stdin.fileno(), 1_024):
+        pass
+    # The gateway is gone, so nobody waits for the outcome, and nobody else removes the files.
+    shutil.rmtree(directory, ignore_errors=True)
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,14 @@
+"""Tells the console whether it must show its login form."""
+
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.requests import Call
+from iotdb_cluster.client.admin.calls import ask_has_default_password
+
+
+def is_needed(call: Call) -> Response:
+    """GET `/api/login`, without a login. If the console tried the default password instead, that would be a failure."""
+    if call.browser is not None and call.browser.foreign_name:
+        # The default password does not work under such a name, and the page may be that of another site.
+        return JSONResponse({"is_needed": True})
+    return JSONResponse({"is_needed": not ask_has_default_password(call.gateway.settings.nodes)})

@@ -1,0 +1,132 @@
+"""Runs the statements of the console. Unlike REST, it returns the first rows of a large result, and rounds nothing."""
+
+import math
+from http import HTTPStatus
+from itertools import islice
+from typing import Any
+
+import pyarrow as pa
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
+from iotdb_cluster.apps.gateway.result_formats import JSON_MAX_BYTES, shown_bytes
+from iotdb_cluster.apps.standard_sql.errors import PgError
+from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
+from iotdb_cluster.client.advice import hints_for, notes_for
+from iotdb_cluster.client.confirmations import confirmation_for
+from iotdb_cluster.client.script import statements_in
+from iotdb_cluster.client.session import FETCH_ROWS, Session
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.dialect import SqlDialect
+
+ROW_LIMIT = 1_000
+STANDARD = "standard"
+SCRIPT_MAX_BYTES = 1024 * 1024
+STATEMENTS_MAX_COUNT = 1_000
+NUMBER_BYTES = 16
+"""The estimated size of a number in JSON."""
+SAFE_INTEGER = 2**53 - 1
+"""JavaScript rounds larger numbers."""
+
+
+def run(call: Call) -> Response:
+    """POST `/api/sql?limit=`, with any statement as the body. The response has `columns` if it is a query.
+
+    With `advice=true`, it has `hints`, and a statement that destroys data only returns `confirm` until the request
+    has `confirmed=true`.
+    """
+    limit = call.number("limit", ROW_LIMIT)
+    with call.session(for_user_sql=True) as session:
+        sql = _text_of(call)
+        if call.parameter("advice") != "true":
+            return JSONResponse(_execute(session, sql, limit))
+        return JSONResponse(_advised(session, sql, limit, is_confirmed=call.parameter("confirmed") == "true"))
+
+
+def split(call: Call) -> Response:
+    """POST `/api/sql/split?dialect=`: the `statements` of the body, without the comments between them. Nothing runs."""
+    with call.session():
+        text = _text_of(call)
+    if len(call.body) > SCRIPT_MAX_BYTES:
+        raise _too_long(f"{SCRIPT_MAX_BYTES:,} bytes")
+    statements = _statements_of(text, call.parameter("dialect", SqlDialect.CURRENT))
+    if len(statements) > STATEMENTS_MAX_COUNT:
+        raise _too_long(f"{STATEMENTS_MAX_COUNT:,} statements")
+    return JSONResponse({"statements": statements})
+
+
+def _statements_of(text: str, dialect: str) -> list[str]:
+    if dialect == STANDARD:
+        try:
+            return split_statements(text)
+        except PgError as error:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, error.message) from None
+    if dialect not in tuple(SqlDialect):
+        raise HttpRefused(HTTPStatus.BAD_REQUEST, f"dialect is {dialect[:40]!r}: choose current, 2020 or {STANDARD}")
+    return list(islice(statements_in(text, SqlDialect(dialect)), STATEMENTS_MAX_COUNT + 1))
+
+
+def _too_long(limit: str) -> HttpRefused:
+    text = f"a script has at most {limit} here, so nothing has run: pipe it into iotdb-cluster sql"
+    return HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
+
+
+def _text_of(call: Call) -> str:
+    try:
+        return call.body.decode()
+    except UnicodeDecodeError as error:
+        raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the statement is not UTF-8: {error}") from None
+
+
+def _advised(session: Session, sql: str, limit: int, *, is_confirmed: bool) -> dict[str, Any]:
+    question = None if is_confirmed else confirmation_for(session, sql)
+    if question is not None and question.series:
+        return {"confirm": question.message}
+    try:
+        found = _execute(session, sql, limit)
+    except RequestError as error:
+        if is_transient(error) or not (hints := hints_for(session, sql, found_nothing=True)):
+            raise
+        raise RequestError("\n".join([error.message, *hints]), code=error.code) from error
+    # A query is empty without rows. A delete is empty if it got here with a question, which then names no series.
+    is_empty = not any(found["columns"]) if found else question is not None
+    hints = notes_for(session, sql, found_nothing=is_empty, columns=len(found.get("names", ())))
+    return {**found, "hints": hints}
+
+
+def _execute(session: Session, sql: str, limit: int) -> dict[str, Any]:
+    """At most `limit` rows and about `JSON_MAX_BYTES`, by column. `is_cut` says that the result has more."""
+    result = session.execute(sql, fetch_size=min(limit + 1, FETCH_ROWS))
+    if result is None:
+        return {}
+    fields = zip(result.schema.types[result.has_time :], result.type_names, strict=True)
+    types = ["TIMESTAMP" if pa.types.is_timestamp(kind) else name for kind, name in fields]
+    result.keeps_bytes = True
+    kinds = ["TIMESTAMP"] * result.has_time + types
+    columns: list[list[Any]] = [[] for _ in kinds]
+    size, is_cut = 0, False
+    with result:
+        for number, row in enumerate(result):
+            is_cut = number == limit or size > JSON_MAX_BYTES
+            if is_cut:
+                break
+            for column, value, kind in zip(columns, row, kinds, strict=True):
+                column.append(_exact(value, kind))
+                size += len(value) if isinstance(value, str) else NUMBER_BYTES
+    times = columns.pop(0) if result.has_time else None
+    return {"names": result.columns, "types": types, "times": times, "columns": columns, "is_cut": is_cut}
+
+
+def _exact(value: Any, kind: str) -> Any:
+    """A value for JSON. What JSON or JavaScript cannot hold becomes a string; the column's type tells them apart."""
+    if isinstance(value, str):
+        return shown_bytes(value, kind)
+    return exact_number(value)
+
+
+def exact_number(value: Any) -> Any:
+    """NaN, infinities and integers that JavaScript would round become strings."""
+    if isinstance(value, float) and not math.isfinite(value):
+        return str(value).replace("nan", "NaN").replace("inf", "Infinity")
+    return str(value) if isinstance(value, int) and abs(value) > SAFE_INTEGER else value

@@ -1,0 +1,106 @@
+"""The tree of series, one level and one page at a time, and the search in it."""
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterator
+from functools import lru_cache
+
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.names import sql_path
+from iotdb_cluster.apps.gateway.requests import Call
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.types.paths import ROOT, name_of, nodes_of
+
+PAGE_ROWS = 100
+TIMEOUT_MS = 20_000
+"""Shorter than for queries, so that the tree soon shows why it is empty."""
+_CACHED_LABELS = 4_096
+_DIGITS = re.compile(r"[0-9]+")
+
+
+def children(call: Call) -> Response:
+    """GET `/api/tree?parent=&prefix=&offset=`: the children of a path whose names begin with `prefix`, series last.
+
+    `count` is the number of series below a child, or null at and above the level of databases.
+    """
+    parent, prefix = _names(call.parameter("parent", ROOT)), call.parameter("prefix").casefold()
+    level = len(parent)
+    with call.session(timeout_ms=TIMEOUT_MS) as session:
+        with session.query("SHOW DATABASES") as rows:
+            databases = [_names(row[0]) for row in rows]
+        # The top of the tree costs nothing, however many series there are.
+        found: dict[tuple[bool, str], int | None] = {
+            (False, names[level]): None for names in databases if len(names) > level and names[:level] == parent
+        }
+        if not found:
+            below = (nodes for nodes in map(nodes_of, session.paths(sql_path(*parent[1:]))) if len(nodes) > level)
+            found |= Counter((len(nodes) == level + 1, name_of(nodes[level])) for nodes in below)
+    keys = [key for key in found if key[1].casefold().startswith(prefix)]
+    keys.sort(key=lambda key: (key[0], _natural(key[1])))
+    page = [{"names": (*parent, key[1]), "is_series": key[0], "count": found[key]} for key in keys[_page(call)]]
+    return JSONResponse({"rows": page, "total": len(keys)})
+
+
+def search(call: Call) -> Response:
+    """GET `/api/search?text=&offset=`: the series that have every word of `text` in their path or labels, in any case.
+
+    Labels are the alias and the values of tags and attributes. `labels` has those that contain a word which the path
+    lacks, so that the user sees why a series was found.
+    """
+    words = _folded(call.parameter("text")).split()
+    matches: dict[str, list[str]] = {}
+    # Only the current dialect lists labels.
+    with call.session(timeout_ms=TIMEOUT_MS, for_user_sql=True) as session:
+        for path, labels in _labelled_series(session):
+            missing = _words_outside(path, words)
+            if all(any(word in _folded(label) for label in labels) for word in missing):
+                matches[path] = [label for label in labels if any(word in _folded(label) for word in missing)]
+    paths = sorted(matches, key=lambda path: _natural(_folded(path)))
+    page = [{"names": _names(path), "is_series": True, "labels": matches[path]} for path in paths[_page(call)]]
+    return JSONResponse({"rows": page, "total": len(paths)})
+
+
+def _labelled_series(session: Session) -> Iterator[tuple[str, list[str]]]:
+    # Similar devices have the same labels, so their JSON is parsed once.
+    labels_of = lru_cache(_CACHED_LABELS)(_labels_of)
+    with session.query("SHOW TIMESERIES") as listed:
+        for table in listed.tables():
+            paths = table.column(0).to_pylist()
+            columns = [
+                table[name].to_pylist() if name in table.column_names else [None] * len(paths)
+                for name in ("Alias", "Tags", "Attributes")
+            ]
+            for path, alias, tags, attributes in zip(paths, *columns, strict=True):
+                yield path, labels_of(alias, tags, attributes)
+
+
+def _labels_of(alias: str | None, tags: str | None, attributes: str | None) -> list[str]:
+    values = [value for pairs in (tags, attributes) if pairs for value in json.loads(pairs).values()]
+    return [name_of(alias), *values] if alias else values
+
+
+def _words_outside(path: str, words: list[str]) -> list[str]:
+    whole = _folded(path)
+    # Every path begins with "root", which would match a search for "oo".
+    below_root = whole[len(ROOT) :]
+    return [word for word in words if word not in (whole if word.startswith(f"{ROOT}.") else below_root)]
+
+
+def _folded(text: str) -> str:
+    return text.replace("`", "").casefold()
+
+
+def _page(call: Call) -> slice:
+    offset = call.number("offset")
+    return slice(offset, offset + PAGE_ROWS)
+
+
+def _names(path: str) -> tuple[str, ...]:
+    return tuple(map(name_of, nodes_of(path)))
+
+
+def _natural(text: str) -> str:
+    """A sort key that puts `meter9` before `meter10`."""
+    return _DIGITS.sub(lambda found: found[0].zfill(20), text.casefold())

@@ -1,0 +1,132 @@
+"""Files that users upload for an import. They arrive in pieces, and wait in the temporary directory."""
+
+import os
+import secrets
+import shutil
+import tempfile
+import threading
+import time
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import IO
+
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
+from iotdb_cluster.errors import Busy
+from iotdb_cluster.types.sizes import MIB
+
+PIECE_BYTES = 4 * MIB
+UPLOADS_MAX_COUNT = 32
+UPLOADS_OF_USER_MAX_COUNT = 8
+IDLE_S = 3_600
+"""A new upload removes those that were not used for so long."""
+FREE_SPACE_PARTS = 4
+"""Uploads take at most one of so many parts of the free space. The node may use the same disk."""
+WRITE_PRIVILEGES = frozenset({"WRITE_DATA", "INSERT_TIMESERIES", "ALL"})
+
+
+@dataclass(slots=True)
+class Upload:
+    """One file. Closing `file` deletes it, and so does the end of the process."""
+
+    user: str
+    name: str
+    size: int
+    file: IO[bytes]
+    used_at_s: float
+    received: int = 0
+
+
+class Uploads:
+    """The routes below `/api/uploads` that store a file. Any thread may use them."""
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._all: dict[str, Upload] = {}
+
+    def create(self, call: Call) -> Response:
+        """POST `/api/uploads?name=&size=`: reserves the space, and returns the `id` and the size of a piece."""
+        settings = call.gateway.settings
+        require_write_privilege(call)
+        user, size = call.account.user, call.number("size")
+        with self._guard:
+            self._remove_idle()
+            self._check_room(user, size, settings.uploads_max_bytes)
+            key = secrets.token_hex(16)
+            file = tempfile.NamedTemporaryFile(prefix="iotdb-upload-")  # noqa: SIM115 - it outlives the request
+            self._all[key] = Upload(user, call.parameter("name", "file"), size, file, time.monotonic())
+        return JSONResponse({"id": key, "piece_bytes": min(PIECE_BYTES, settings.body_max_bytes)})
+
+    def _remove_idle(self) -> None:
+        for key, upload in list(self._all.items()):
+            if time.monotonic() - upload.used_at_s > IDLE_S:
+                del self._all[key]
+                upload.file.close()
+
+    def _check_room(self, user: str, size: int, user_max_bytes: int) -> None:
+        """One user gets at most half of the space, so that the others can still upload."""
+        free_bytes = shutil.disk_usage(tempfile.gettempdir()).free
+        total_limit = min(2 * user_max_bytes, free_bytes // FREE_SPACE_PARTS)
+        user_limit = total_limit // 2
+        if size > user_limit:
+            text = f"the file has {size:,} bytes, the limit is {user_limit:,}: run iotdb-cluster import instead"
+            raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
+        own_sizes = [each.size for each in self._all.values() if each.user == user]
+        if len(own_sizes) >= UPLOADS_OF_USER_MAX_COUNT or size + sum(own_sizes) > user_limit:
+            raise Busy(
+                f"one user may have {UPLOADS_OF_USER_MAX_COUNT} uploads with {user_limit:,} bytes in all, "
+                f"and {user} has {len(own_sizes)} with {sum(own_sizes):,}: close their pages, or wait for an hour"
+            )
+        if len(self._all) >= UPLOADS_MAX_COUNT or size + sum(each.size for each in self._all.values()) > total_limit:
+            raise Busy("other uploads fill the gateway's space: try again when they are imported")
+
+    def append(self, call: Call) -> Response:
+        """PUT `/api/uploads/{id}?offset=`: the next piece. A piece may be sent again."""
+        upload, offset, piece = self.find(call), call.number("offset"), call.body
+        with self._guard:
+            if upload.file.closed or offset > upload.received or offset + len(piece) > upload.size:
+                text = f"{len(piece)} bytes at {offset} do not continue the {upload.received} of {upload.size} so far"
+                raise HttpRefused(HTTPStatus.CONFLICT, text)
+            try:
+                upload.received = max(upload.received, offset + os.pwrite(upload.file.fileno(), piece, offset))
+            except OSError as error:
+                text = f"cannot write to {tempfile.gettempdir()}: {error.strerror}; TMPDIR names another directory"
+                raise HttpRefused(HTTPStatus.INSUFFICIENT_STORAGE, text) from error
+            return JSONResponse({"received": upload.received})
+
+    def delete(self, call: Call) -> Response:
+        """DELETE `/api/uploads/{id}`."""
+        upload = self.find(call)
+        with self._guard:
+            self._all.pop(call.request.path_params["id"], None)
+            upload.file.close()
+        return JSONResponse({})
+
+    def find(self, call: Call) -> Upload:
+        """The upload that the request names; raises `HttpRefused` unless it belongs to the request's user."""
+        user, upload = _user(call), self._all.get(call.request.path_params["id"])
+        if upload is None or upload.user != user:
+            raise HttpRefused(HTTPStatus.NOT_FOUND, "the gateway no longer has this file: choose it again")
+        upload.used_at_s = time.monotonic()
+        return upload
+
+
+def require_write_privilege(call: Call) -> None:
+    """Raise `HttpRefused` 403 unless the user may write somewhere. The nodes check the paths of an import later."""
+    account = call.account._replace(todays_sql=True)
+    name = account.user.replace("`", "``")
+    with (
+        call.gateway.sessions.of(account, call.gateway.settings.query_timeout_ms, call.client) as session,
+        session.query(f"LIST PRIVILEGES OF USER `{name}`") as grants,
+    ):
+        privileges = {privilege for _role, _path, privilege, _may_grant in grants}
+    if privileges.isdisjoint(WRITE_PRIVILEGES):
+        text = f"an upload needs a privilege to write: as root, run GRANT WRITE_DATA ON root.PATH.** TO USER `{name}`"
+        raise HttpRefused(HTTPStatus.FORBIDDEN, text)
+
+
+def _user(call: Call) -> str:
+    """The name of the request's user, once the cluster has accepted the password."""
+    with call.session():
+        return call.account.user

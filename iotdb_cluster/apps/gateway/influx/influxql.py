@@ -1,0 +1,134 @@
+"""The statements of InfluxQL that clients and setup scripts send beside their writes."""
+
+import re
+from http import HTTPStatus
+from itertools import chain, islice
+from typing import Any
+
+from iotdb_cluster.apps.gateway.names import last_name, path_of, sql_path
+from iotdb_cluster.apps.gateway.requests import HttpRefused
+from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DevicePaths
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import RequestError, StatusCode
+
+STATEMENTS_MAX_COUNT = 1_000
+
+_STATEMENT = re.compile(r'(?:"(?:[^"\\]++|\\.)*+"?|[^";]++)++', re.DOTALL)
+_NAME = r"""("(?:[^"\\]++|\\.)++"|[^\s";]++)"""
+_UNIT_MS = {"w": 604_800_000, "d": 86_400_000, "h": 3_600_000, "ms": 1, "m": 60_000, "s": 1_000}
+_DURATION_PART = rf"([0-9]{{1,12}})({'|'.join(_UNIT_MS)})"
+_OPTIONS = r"(?:\s+DURATION\s+(\w++))?(?:\s+REPLICATION\s+\d++)?(?:\s+SHARD\s+DURATION\s+\w++)?"
+_FORMS = {
+    "create": rf"CREATE\s+DATABASE\s+(?:IF\s+NOT\s+EXISTS\s+)?{_NAME}(?:\s+WITH{_OPTIONS}(?:\s+NAME\s+{_NAME})?)?",
+    "create_policy": rf"CREATE\s+RETENTION\s+POLICY\s+{_NAME}\s+ON\s+{_NAME}{_OPTIONS}(\s+DEFAULT)?",
+    "drop": rf"DROP\s+DATABASE\s+(?:IF\s+EXISTS\s+)?{_NAME}",
+    "databases": r"SHOW\s+DATABASES",
+    "policies": rf"SHOW\s+RETENTION\s+POLICIES(?:\s+ON\s+{_NAME})?",
+    "tag_keys": rf"SHOW\s+TAG\s+KEYS(?:\s+ON\s+{_NAME})?(?:\s+FROM\s+{_NAME})?",
+}
+"""By the method of `InfluxQL` that gets the groups of the pattern."""
+
+Series = list[dict[str, Any]]
+
+
+class InfluxQL:
+    """Runs the statements of one request. `database` is its parameter `db`."""
+
+    def __init__(self, session: Session, database: str, paths: DevicePaths) -> None:
+        self._session = session
+        self._database = database
+        self._paths = paths
+
+    def results(self, text: str) -> list[dict[str, Any]]:
+        """The result of each statement. Raises errors that may pass, and a refused login."""
+        if not text.strip():
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, 'missing required parameter "q"')
+        parts = [found[0].strip() for found in islice(_STATEMENT.finditer(text), STATEMENTS_MAX_COUNT)]
+        if len(parts) == STATEMENTS_MAX_COUNT:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"a request has less than {STATEMENTS_MAX_COUNT} statements")
+        return [{"statement_id": number, **self._result(each)} for number, each in enumerate(filter(None, parts))]
+
+    def _result(self, statement: str) -> dict[str, Any]:
+        for name, form in _FORMS.items():
+            if found := re.fullmatch(form, statement, re.IGNORECASE):
+                try:
+                    series = getattr(self, name)(*map(_unquoted, found.groups("")))
+                except RequestError as error:
+                    if is_transient(error) or error.code == StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
+                        raise
+                    return {"error": error.message}
+                return {} if series is None else {"series": series}
+        return {"error": f"'{statement[:80]}' is not supported here: send SQL to POST /rest/v2/query"}
+
+    def create(self, database: str, duration: str, policy: str) -> None:
+        """Only a new database gets the duration as its TTL, so a repeated setup script deletes nothing."""
+        ttl_ms = _duration_ms(duration)
+        is_new = database not in self._names()
+        if is_new:
+            self._session.set_storage_group(path_of(database))
+            if ttl_ms:
+                self._session.execute(f"SET TTL TO {sql_path(database)} {ttl_ms}")
+        if is_new and policy not in DEFAULT_POLICIES:
+            self.create_policy(policy, database, duration, "")
+
+    def create_policy(self, policy: str, database: str, duration: str, is_default: str) -> None:
+        if is_default or self._paths.database_path(self._session, database, policy) == path_of(database):
+            raise RequestError(
+                f"this policy would be the database {database} itself: to change how long it keeps points, send "
+                f"'SET TTL TO {sql_path(database)} MILLISECONDS' to POST /rest/v2/nonQuery"
+            )
+        self.create(f"{database}{POLICY_SIGN}{policy}", duration, "")
+
+    def drop(self, database: str) -> None:
+        """Also drops the databases of its policies. An unknown name is no error."""
+        names = self._names()
+        for name in filter(names.__contains__, self._policies(database, names).values()):
+            self._session.execute(f"DELETE STORAGE GROUP {sql_path(name)}")
+
+    def databases(self) -> Series:
+        return [{"name": "databases", "columns": ["name"], "values": [[name] for name in self._names()]}]
+
+    def policies(self, database: str) -> Series:
+        ttls = {last_name(str(row[-2])): row[-1] for row in self._session.query("SHOW ALL TTL")}
+        values = [
+            [policy, _duration_text(ttls.get(name)), "168h0m0s", 1, policy == "autogen"]
+            for policy, name in self._policies(database or self._database, self._names()).items()
+        ]
+        return [{"columns": ["name", "duration", "shardGroupDuration", "replicaN", "default"], "values": values}]
+
+    def tag_keys(self, database: str, measurement: str) -> Series:
+        path = path_of(database or self._database, *filter(None, [measurement]))
+        return [
+            {"name": last_name(above), "columns": ["tagKey"], "values": [[key] for key in sorted({*chain(*found)})]}
+            for above, found in self._session.tag_keys(path).items()
+        ]
+
+    def _names(self) -> list[str]:
+        return sorted(last_name(str(row[-1])) for row in self._session.query("SHOW STORAGE GROUP"))
+
+    def _policies(self, database: str, names: list[str]) -> dict[str, str]:
+        """The database of each policy. One of an earlier release is no policy, whatever its name is."""
+        prefix = database + POLICY_SIGN
+        own = [name for name in names if name.startswith(prefix)]
+        new = [name for name in own if self._session.claim_tag_keys(path_of(name), (), 0).separatesPolicies]
+        return {name.removeprefix(prefix): name for name in new} | {"autogen": database}
+
+
+def _unquoted(text: str) -> str:
+    return re.sub(r"\\(.)", r"\1", text[1:-1]) if text[:1] == '"' else text
+
+
+def _duration_ms(text: str) -> int:
+    """0 means for ever."""
+    if text.upper() not in ("", "0", "INF") and not re.fullmatch(f"(?:{_DURATION_PART})+", text):
+        raise RequestError(f"the duration {text[:40]!r} is not valid: write it as 7d, 1h30m or INF")
+    return sum(int(number) * _UNIT_MS[unit] for number, unit in re.findall(_DURATION_PART, text))
+
+
+def _duration_text(ttl_ms: object) -> str:
+    """A TTL as InfluxDB shows it."""
+    if not str(ttl_ms).isdecimal():
+        return "0s"
+    minutes, seconds = divmod(int(str(ttl_ms)) // 1_000, 60)
+    return f"{minutes // 60}h{minutes % 60}m{seconds}s"

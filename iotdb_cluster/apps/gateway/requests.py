@@ -1,0 +1,381 @@
+"""Runs the handler of an HTTP request in a thread, within the limits of the gateway, and answers its errors."""
+
+import asyncio
+import base64
+import threading
+import time
+import zlib
+from collections.abc import Callable, Generator, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+from http import HTTPStatus
+from urllib.parse import parse_qsl
+
+import anyio
+import anyio.to_thread
+import structlog
+from prometheus_client import CollectorRegistry, Counter, Histogram
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import JSONResponse, Response
+from starlette.types import Receive, Scope, Send
+
+from iotdb_cluster.apps.gateway.browsers import RESPONSE_HEADERS, Browser, Sender, browser_of
+from iotdb_cluster.apps.gateway.login_queue import LoginQueue
+from iotdb_cluster.apps.gateway.sessions import Account, Departure, PooledSession, Sessions
+from iotdb_cluster.apps.gateway.settings import GatewaySettings
+from iotdb_cluster.apps.gateway.threads import ThreadQueue, WorkKind, kind_of_work
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import Busy, RequestError
+from iotdb_cluster.types.identity import caller_ip
+from iotdb_cluster.types.refused_writes import is_listed
+from iotdb_cluster.types.report import SECONDS
+
+log = structlog.get_logger()
+
+DEFAULT_LOGIN = ("root", "root")
+GZIP = 31
+"""The `wbits` argument with which zlib expects a gzip header."""
+GZIP_STEP_BYTES = 4_096
+DIGITS_MAX_COUNT = 18
+
+
+class HttpRefused(Exception):
+    """The gateway refuses a request without asking the cluster."""
+
+    def __init__(self, status: HTTPStatus, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+        self.message = message
+
+
+class ErrorResponse(JSONResponse):
+    """The response to a refused request. Its status may be 200, as in IoTDB's REST interface."""
+
+
+@dataclass(frozen=True)
+class Call:
+    """A request with its whole body."""
+
+    request: Request
+    received: bytes
+    """The body as it came, perhaps compressed."""
+    gateway: "Gateway"
+    hold: Callable[[int], None]
+    """Counts more bytes of bodies until the request ends; raises `Busy` if there is no room for them."""
+    browser: Browser | None = None
+    """None if a program has sent the request."""
+    departure: Departure = field(default_factory=Departure)
+
+    @cached_property
+    def body(self) -> bytes:
+        """The decompressed body. Handlers use it after the login, so that strangers cannot cause this work."""
+        encoding = self.request.headers.get("content-encoding", "identity").strip().lower()
+        return decompressed(self.received, encoding, self.gateway.settings.body_max_bytes, self.hold)
+
+    def parameter(self, name: str, default: str = "") -> str:
+        """A query parameter of the URL."""
+        return self.request.query_params.get(name, default)
+
+    def number(self, name: str, default: int = 0) -> int:
+        """A query parameter that is a count or a position; raises `HttpRefused` 400."""
+        text = self.parameter(name, str(default))
+        if not text.isdecimal() or len(text) > DIGITS_MAX_COUNT:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"{name} is {text[:40]!r}: a whole number from 0 is needed")
+        return int(text)
+
+    @property
+    def form(self) -> dict[str, str]:
+        """The fields of the body if it is an HTML form, else none."""
+        if "x-www-form-urlencoded" not in self.request.headers.get("content-type", ""):
+            return {}
+        return dict(parse_qsl(self.body.decode(errors="replace")))
+
+    @cached_property
+    def account(self) -> Account:
+        """The login that the request contains; raises `HttpRefused` 401 if there is none."""
+        headers = self.request.headers
+        account = account_of(headers.get("authorization", ""), self.parameter("u"), self.parameter("p"))
+        if not headers.get("authorization", "").strip():
+            self.refuse_unknown_sender("a login in the URL")
+        # scrypt pads a password with zero bytes, so further ones give the same hash.
+        if (account.user, account.password.rstrip("\0")) == DEFAULT_LOGIN:
+            self.refuse_foreign_name("while root has its default password", "choose a password, or use the IP address")
+        return account._replace(time_zone=headers.get("time-zone"))
+
+    def refuse_unknown_sender(self, what: str) -> None:
+        """Raise `HttpRefused` for a browser, unless it says that a page of this gateway has sent the request."""
+        if self.browser is not None and self.browser.sender is not Sender.OWN_PAGE:
+            text = f"browsers must not send {what}, because a page of another site could do the same"
+            raise HttpRefused(HTTPStatus.FORBIDDEN, f"{text}: use the console, or a program such as curl")
+
+    def refuse_foreign_name(self, when: str, remedy: str) -> None:
+        """Raise `HttpRefused` for a browser that has reached this gateway by a name that another site could own."""
+        if self.browser is not None and (name := self.browser.foreign_name):
+            text = f"{when}, browsers must not use the name {name}, which a page of another site could have"
+            raise HttpRefused(HTTPStatus.FORBIDDEN, f"{text}: {remedy}")
+
+    @property
+    def claimed_account(self) -> Account | None:
+        """Like `account`, but None if there is none. Some routes need no login."""
+        try:
+            return self.account
+        except HttpRefused:
+            return None
+
+    def session(self, *, timeout_ms: int | None = None, for_user_sql: bool = False) -> AbstractContextManager[Session]:
+        """A session of the request's account. It logs in before the block runs, so a wrong password costs no work.
+
+        Set `for_user_sql` if the request contains the SQL. Then it is today's SQL, unless the header `Sql` is `2020`.
+        """
+        account = self.account._replace(todays_sql=for_user_sql and self.request.headers.get("sql") != "2020")
+        timeout_ms = timeout_ms or self.gateway.settings.query_timeout_ms
+        return self.gateway.sessions.of(account, timeout_ms, self.client, departure=self.departure)
+
+    @contextmanager
+    def session_for_rows(self) -> Iterator[PooledSession]:
+        """A session for a request that only writes rows. An error of the block is reported for SHOW REFUSED WRITES."""
+        timeout_ms = self.gateway.settings.write_timeout_ms
+        with self.gateway.sessions.of(self.account, timeout_ms, self.client, is_audited=False) as session:
+            try:
+                yield session
+            except HttpRefused as error:
+                session.report_refusal([error.message])
+                raise
+            except RequestError as error:
+                if is_listed(error):
+                    session.report_refusal([error.message], error.code)
+                raise
+
+    @property
+    def client(self) -> str:
+        """The address of the connection. Headers do not count, because a client can write anything there."""
+        return caller_ip(self.request.client.host) if self.request.client else ""
+
+
+Handler = Callable[[Call], Response]
+AnswerError = Callable[[HttpRefused | RequestError], Response]
+
+
+def without_login(handler: Handler) -> Handler:
+    """Marks a route that tells anybody about the cluster. No password keeps the pages of other sites from it."""
+
+    def guarded(call: Call) -> Response:
+        call.refuse_foreign_name("for a route without a login", "use the IP address, or a program such as curl")
+        return handler(call)
+
+    return guarded
+
+
+class Gateway:
+    """The sessions, limits and metrics that all requests share."""
+
+    def __init__(self, settings: GatewaySettings) -> None:
+        self.settings = settings
+        self.sessions = Sessions(settings.nodes, settings.sessions_max_count, settings.key)
+        self._own_names = {name.lower() for name in (settings.host, *(host for host, _ in settings.nodes))}
+        self._logins = LoginQueue(self.sessions.was_accepted)
+        self.registry = CollectorRegistry()
+        self._requests = Histogram(
+            "iotdb_http_request_seconds",
+            "Duration of HTTP requests, until the response begins.",
+            ("path", "status"),
+            registry=self.registry,
+            buckets=SECONDS,
+        )
+        self._refusals = Counter(
+            "iotdb_http_refused",
+            "HTTP requests that were refused, wholly or in part. The status 503 tells the client to try again.",
+            ("path", "status"),
+            registry=self.registry,
+        )
+        self.threads = {kind: ThreadQueue(settings) for kind in WorkKind}
+        self._held_bytes = 0
+        self._held_guard = threading.Lock()
+
+    async def serve(
+        self, path: str, handler: Handler, answer_error: AnswerError, request: Request, *, runs_statements: bool
+    ) -> Response:
+        """Run `handler` in a thread. `answer_error` makes responses of its errors. `path` is that of the route."""
+        begun_at_s, held = time.perf_counter(), 0
+
+        def hold(size: int) -> None:
+            nonlocal held
+            with self._held_guard:
+                if self._held_bytes + size > (limit := self.settings.bodies_max_bytes):
+                    raise Busy(f"other requests fill the {limit} bytes for bodies: try again soon")
+                self._held_bytes += size
+                held += size
+
+        browser = browser_of(request.method, request.headers, self._own_names)
+        try:
+            if browser is not None and browser.sender is Sender.OTHER_PAGE:
+                text = f"requests from pages of other sites are refused (Origin: {request.headers.get('origin')})"
+                raise HttpRefused(HTTPStatus.FORBIDDEN, text)
+            call = Call(request, await self._body(request, hold), self, hold, browser)
+            async with self._logins.turn(call.client, call.claimed_account):
+                response = await self._in_thread(handler, call, runs_statements=runs_statements)
+        except (HttpRefused, RequestError) as error:
+            response = answer_error(error)
+        except ClientDisconnect:
+            response = Response(status_code=HTTPStatus.BAD_REQUEST)
+        except Exception as error:
+            # This is a bug of the gateway. The log gets the traceback, and the client an answer.
+            log.error("unexpected_error", path=request.url.path, exc_info=error)
+            text = f"the gateway failed with {type(error).__name__}: its log has the details"
+            response = answer_error(HttpRefused(HTTPStatus.INTERNAL_SERVER_ERROR, text))
+        finally:
+            with self._held_guard:
+                self._held_bytes -= held
+        self._requests.labels(path, str(response.status_code)).observe(time.perf_counter() - begun_at_s)
+        if isinstance(response, ErrorResponse):
+            self._refusals.labels(path, str(response.status_code)).inc()
+        if browser is not None:
+            response.headers.update(RESPONSE_HEADERS)
+        return response
+
+    async def _in_thread(self, handler: Handler, call: Call, *, runs_statements: bool) -> Response:
+        is_compressed = "content-encoding" in call.request.headers
+        kind = kind_of_work(call.received, is_compressed=is_compressed, runs_statements=runs_statements)
+        watcher = asyncio.create_task(_report_departure(call)) if kind is WorkKind.STATEMENT else None
+        try:
+            return await self.threads[kind].begin(partial(handler, call), call.request.is_disconnected)
+        finally:
+            if watcher is not None:
+                watcher.cancel()
+
+    async def _body(self, request: Request, hold: Callable[[int], None]) -> bytes:
+        limit, timeout_s = self.settings.body_max_bytes, self.settings.body_timeout_s
+        length = request.headers.get("content-length", "0")
+        if length.isdigit() and int(length) > limit:
+            raise _too_large(limit)
+        parts, size = [], 0
+        with anyio.move_on_after(timeout_s) as wait:
+            async for part in request.stream():
+                if (size := size + len(part)) > limit:
+                    raise _too_large(limit)
+                hold(len(part))
+                parts.append(part)
+                wait.deadline = anyio.current_time() + timeout_s
+            return b"".join(parts)
+        # The status 408 would fit. But collectors drop a batch after every 4xx, and their network was slow.
+        raise Busy(f"the body is not complete, and no byte came for {timeout_s:.0f} s")
+
+
+class StreamedResponse(Response):
+    """A long response. A thread produces each part when the client has taken the one before."""
+
+    def __init__(self, gateway: Gateway, parts: Generator[bytes, None, None], media_type: str) -> None:
+        """It produces the first part at once, so that most errors occur before the status is sent."""
+        super().__init__(media_type=media_type)
+        self._gateway = gateway
+        self._first = next(parts)
+        self._rest = parts
+        # Starlette has set the length of the empty body.
+        del self.headers["content-length"]
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async with anyio.create_task_group() as tasks:
+            # Sending to a client that has disconnected raises no error. So another task watches for that.
+            tasks.start_soon(_cancel_on_disconnect, receive, tasks.cancel_scope)
+            await self._send_parts(scope, send)
+            tasks.cancel_scope.cancel()
+
+    async def _send_parts(self, scope: Scope, send: Send) -> None:
+        await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
+        part: bytes | None = self._first
+        try:
+            while part is not None:
+                with anyio.fail_after(self._gateway.settings.body_timeout_s):
+                    await send({"type": "http.response.body", "body": part, "more_body": True})
+                part = await self._gateway.threads[WorkKind.STATEMENT].go_on(lambda: next(self._rest, None))
+            await send({"type": "http.response.body", "body": b"", "more_body": False})
+        except (RequestError, TimeoutError, OSError) as error:
+            # The status has been sent already. The client notices the error because the last chunk is missing.
+            log.warning("answer_cut_off", path=scope["path"], reason=str(error) or type(error).__name__)
+            raise
+        finally:
+            with anyio.CancelScope(shield=True):
+                await anyio.to_thread.run_sync(self._rest.close)
+
+
+async def _wait_for_disconnect(receive: Receive) -> None:
+    while (await receive())["type"] != "http.disconnect":
+        pass
+
+
+async def _cancel_on_disconnect(receive: Receive, scope: anyio.CancelScope) -> None:
+    await _wait_for_disconnect(receive)
+    scope.cancel()
+
+
+async def _report_departure(call: Call) -> None:
+    await _wait_for_disconnect(call.request.receive)
+    await anyio.to_thread.run_sync(call.departure.leave)
+
+
+def decompressed(body: bytes, encoding: str, limit: int, hold: Callable[[int], None] = lambda size: None) -> bytes:
+    """The body without its compression; raises `HttpRefused` for more than `limit` bytes, and if it is not gzip."""
+    if encoding in ("", "identity") or not body:
+        return body
+    if encoding not in ("gzip", "x-gzip"):
+        raise HttpRefused(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, f"Content-Encoding is gzip or identity, not {encoding!r}")
+    parts, size, at, is_complete = [], 0, 0, False
+    member = zlib.decompressobj(GZIP)
+    while at < len(body):
+        # zlib copies what follows a gzip member. With the whole rest, a body of many members would take hours.
+        given = body[at : at + GZIP_STEP_BYTES]
+        try:
+            part = member.decompress(given, limit - size + 1)
+        except zlib.error as error:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the body is not valid gzip: {error}") from None
+        parts.append(part)
+        size += len(part)
+        if size > limit:
+            raise _too_large(limit)
+        hold(len(part))
+        at += len(given) - len(member.unused_data)
+        is_complete = member.eof
+        if is_complete:
+            member = zlib.decompressobj(GZIP)
+    if not is_complete:
+        raise HttpRefused(HTTPStatus.BAD_REQUEST, "the gzip body ends early")
+    return b"".join(parts)
+
+
+def _too_large(limit: int) -> HttpRefused:
+    text = f"a body has at most {limit} bytes, also after decompression: send smaller batches"
+    return HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
+
+
+def account_of(authorization: str, user: str = "", password: str = "") -> Account:
+    """The login from the header Authorization, else from the parameters of the URL; raises `HttpRefused` 401.
+
+    The header is `Basic BASE64`, BASE64 alone (EMQX), or `Token USER:PASSWORD` or `Bearer USER:PASSWORD` (InfluxDB's
+    clients).
+    """
+    # Starlette decodes headers as Latin-1.
+    authorization = _decoded(authorization.encode("latin-1")).strip()
+    if not authorization:
+        if user:
+            return Account(user, password)
+        raise HttpRefused(HTTPStatus.UNAUTHORIZED, "the header Authorization is missing: send user and password")
+    scheme, _, rest = authorization.partition(" ")
+    if scheme.lower() in ("token", "bearer"):
+        login, rule = rest.strip(), "the token must be USER:PASSWORD of a user of the cluster"
+    else:
+        login, rule = "", "the header Authorization must be 'Basic' and USER:PASSWORD in base64"
+        with suppress(ValueError):
+            encoded = rest if scheme.lower() == "basic" else authorization
+            login = _decoded(base64.b64decode(encoded.strip(), validate=True))
+    if ":" not in login:
+        raise HttpRefused(HTTPStatus.UNAUTHORIZED, rule)
+    return Account(*login.partition(":")[::2])
+
+
+def _decoded(login: bytes) -> str:
+    """Go's clients send UTF-8, Python's `requests` sends Latin-1."""
+    try:
+        return login.decode()
+    except UnicodeDecodeError:
+        return login.decode("latin-1")

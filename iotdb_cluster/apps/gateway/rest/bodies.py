@@ -1,0 +1,58 @@
+"""Reads the JSON of a request, and checks the types of its fields."""
+
+import json
+from collections.abc import Mapping
+from http import HTTPStatus
+from typing import Any
+
+from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
+from iotdb_cluster.apps.gateway.rest.json_shape import check_shape
+from iotdb_cluster.errors import MalformedInput
+
+
+def query_of(call: Call, kind: type[Any] = dict) -> Any:
+    """As `json_of`, but checks the login first. Handlers of writes have a session before they read the body."""
+    with call.session(for_user_sql=True):
+        return json_of(call, kind)
+
+
+def json_of(call: Call, kind: type[Any] = dict) -> Any:
+    """The body as a JSON object, or a list; raises `HttpRefused` 400, or 413 if it has too many parts."""
+    check_shape(call.body, call.gateway.settings.body_max_bytes)
+    try:
+        found = json.loads(call.body.decode())
+        if b"\\u" in call.body:
+            # An escape such as \ud800 is half a character. Python accepts it in JSON, but cannot encode the text.
+            json.dumps(found, ensure_ascii=False).encode()
+    except ValueError as error:
+        raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the body is not JSON: {error}") from None
+    if not isinstance(found, kind):
+        wanted = "an object" if kind is dict else "a list"
+        raise HttpRefused(HTTPStatus.BAD_REQUEST, f"the body is a JSON {type(found).__name__}, not {wanted}")
+    return found
+
+
+_REQUIRED = object()
+
+
+def field_of(body: Mapping[str, Any], name: str, kind: type[Any], default: Any = _REQUIRED) -> Any:
+    """A field of the body; raises `MalformedInput`."""
+    value = body.get(name)
+    if value is None and default is not _REQUIRED:
+        return default
+    if type(value) is not kind:
+        shown = "is missing" if value is None else f"is a {type(value).__name__}"
+        raise MalformedInput(f"the field {name!r} {shown}: {_KINDS[kind]} is needed")
+    return value
+
+
+def list_of(body: Mapping[str, Any], name: str, kind: type[Any]) -> list[Any]:
+    """A field that is a list of one kind; raises `MalformedInput`."""
+    values: list[Any] = field_of(body, name, list)
+    for value in values:
+        if type(value) is not kind:
+            raise MalformedInput(f"the field {name!r} contains {str(value)[:80]!r}: {_KINDS[kind]} is needed")
+    return values
+
+
+_KINDS = {str: "a string", bool: "true or false", int: "a whole number", list: "a list"}

@@ -1,0 +1,234 @@
+"""The REST interface of Apache IoTDB, versions 1 and 2.
+
+An error has the status 200 and a `code` in the body, as in Apache IoTDB. There are two exceptions: a refused login has
+the status 401, and an error that may pass has 503. Clients such as EMQX keep their data after a 503 and send it again.
+"""
+
+import json
+import string
+from collections.abc import Callable, Generator, Iterator, Mapping
+from functools import partial
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import quote
+
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused, StreamedResponse
+from iotdb_cluster.apps.gateway.rest.bodies import field_of, json_of, list_of, query_of
+from iotdb_cluster.apps.gateway.rest.rows import JsonRows, kind_of
+from iotdb_cluster.apps.gateway.result_formats import ARROW, CSV, TooManyRows, arrow_parts, csv_parts, json_columns
+from iotdb_cluster.client.result import Result
+from iotdb_cluster.client.session import Session, first_words
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused, StatusCode
+from iotdb_cluster.types.paths import stored_node
+from iotdb_cluster.types.remedies import NO_TABLE_MODEL
+
+ROW_LIMIT = 10_000
+SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}
+LISTING = frozenset({"SHOW", "COUNT", "LIST"})
+"""Statements whose columns are not series."""
+
+CODES = {
+    StatusCode.SQL_PARSE_ERROR: 700,
+    StatusCode.METADATA_ERROR: 701,
+    StatusCode.WRONG_LOGIN_PASSWORD_ERROR: 801,
+    StatusCode.NOT_LOGIN_ERROR: 802,
+    StatusCode.NO_PERMISSION_ERROR: 803,
+    StatusCode.PATH_NOT_EXIST_ERROR: 508,
+    StatusCode.PATH_ALREADY_EXIST_ERROR: 503,
+    StatusCode.STORAGE_GROUP_ERROR: 500,
+    StatusCode.OUT_OF_TTL_ERROR: 607,
+    StatusCode.READ_ONLY_SYSTEM_ERROR: 600,
+    StatusCode.DISK_SPACE_INSUFFICIENT_ERROR: 606,
+    StatusCode.INTERNAL_SERVER_ERROR: 305,
+    StatusCode.EXECUTE_STATEMENT_ERROR: 301,
+    StatusCode.UNSUPPORTED_OPERATION: 300,
+    StatusCode.TIME_OUT: 720,
+    StatusCode.PATH_ILLEGAL: 509,
+    StatusCode.PARTITION_NOT_READY: 606,
+    StatusCode.NO_LEADER: 606,
+    StatusCode.NODE_READ_ONLY: 606,
+}
+"""The codes of IoTDB 0.10 as IoTDB numbers them since 1.0."""
+INIT_AUTH_ERROR = 800
+TOO_MANY_ROWS = 708
+
+_WARNING_MAX_BYTES = 2_000
+"""A proxy may refuse a response whose headers exceed 4 kB."""
+_PLAIN_IN_HEADER = string.punctuation.replace("%", " ")
+
+
+def answer_error(error: HttpRefused | RequestError) -> Response:
+    """An error in IoTDB's form."""
+    if isinstance(error, HttpRefused):
+        code = INIT_AUTH_ERROR if error.status == HTTPStatus.UNAUTHORIZED else error.status
+        return ErrorResponse({"code": code, "message": error.message}, error.status)
+    code = TOO_MANY_ROWS if isinstance(error, TooManyRows) else CODES.get(error.code, int(error.code))
+    status, message = HTTPStatus.OK, error.message
+    if error.code == StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
+        # EMQX looks for IoTDB's name of this error.
+        status, message = HTTPStatus.UNAUTHORIZED, f"WRONG_LOGIN_PASSWORD: {message}"
+    elif is_transient(error):
+        status = HTTPStatus.SERVICE_UNAVAILABLE
+    return ErrorResponse({"code": code, "message": message}, status)
+
+
+def refuse_table_model(call: Call) -> Response:
+    """The routes below `/rest/table`. The status is not 200, so that no collector takes its rows for written."""
+    raise HttpRefused(HTTPStatus.NOT_FOUND, NO_TABLE_MODEL)
+
+
+class Rest:
+    """The calls of version 1 or 2 of the interface."""
+
+    def __init__(self, version: int) -> None:
+        self._version = version
+
+    def _key(self, name: str) -> str:
+        """The name of a JSON field in this version: `row_limit` is `rowLimit` in version 1."""
+        if self._version == 2:
+            return name
+        first, *others = name.split("_")
+        return "deviceId" if name == "device" else first + "".join(map(str.capitalize, others))
+
+    def query(self, call: Call) -> Response:
+        """POST `query`. The result is JSON, unless the header `Accept` asks for CSV or Arrow."""
+        body = query_of(call)
+        row_limit = field_of(body, self._key("row_limit"), int, ROW_LIMIT)
+        return self._answer(call, field_of(body, "sql", str), row_limit if row_limit > 0 else ROW_LIMIT)
+
+    def last(self, call: Call) -> Response:
+        """POST `fastLastQuery`: the newest point of each series below a path."""
+        names = list_of(query_of(call), self._key("prefix_paths"), str)
+        return self._answer(call, f"SELECT LAST ** FROM {'.'.join(names)}", ROW_LIMIT)
+
+    def change(self, call: Call) -> Response:
+        """POST `nonQuery`: runs any statement, and returns no rows."""
+        sql = field_of(query_of(call), "sql", str)
+        with call.session(for_user_sql=True) as session:
+            try:
+                result = session.execute(sql)
+            except OutcomeUnknown as error:
+                # Clients repeat a request after a 503. An INSERT without a time would then write a second row.
+                return ErrorResponse({"code": CODES[error.code], "message": error.message})
+            if result is not None:
+                result.close()
+            return JSONResponse({**SUCCESS, "message": session.warning} if session.warning else SUCCESS)
+
+    def insert_tablet(self, call: Call) -> Response:
+        """POST `insertTablet`: rows of one device, by column. An invalid tablet is refused as a whole."""
+        with call.session_for_rows() as session:
+            body = json_of(call)
+            device = field_of(body, self._key("device"), str)
+            names, kinds = list_of(body, "measurements", str), list_of(body, self._key("data_types"), str)
+            times, columns = list_of(body, "timestamps", int), list_of(body, "values", list)
+            if not len(names) == len(kinds) == len(columns):
+                raise MalformedInput(f"{len(names)} measurements, {len(kinds)} types and {len(columns)} columns")
+            if not names or len(set(map(stored_node, names))) < len(names):
+                raise MalformedInput("a tablet has at least one measurement, and each of them once")
+            for name, kind, column in zip(names, kinds, columns, strict=True):
+                kind_of(name, kind)
+                if len(column) != len(times):
+                    raise MalformedInput(f"{name} has {len(column)} values for {len(times)} timestamps")
+            rows = self._no_rows(session, body)
+            for time, *values in zip(times, *columns, strict=True):
+                rows.add(device, time, names, kinds, values)
+            _insert(session, rows)
+        return JSONResponse(SUCCESS)
+
+    def insert_records(self, call: Call) -> Response:
+        """POST `insertRecords`: rows of many devices. A row that can't be written does not stop the others.
+
+        Rows without a value are left out. EMQX sends them for messages that lack all fields of its template.
+        """
+        with call.session_for_rows() as session:
+            body = json_of(call)
+            rows, refusals = self._no_rows(session, body), []
+            for device, time, names, kinds, values in self._records(body):
+                if not len(names) == len(kinds) == len(values):
+                    counts = f"{len(names)} measurements, {len(kinds)} types, {len(values)} values"
+                    raise MalformedInput(f"{device}: {counts}")
+                if {*map(type, names), *map(type, kinds)} - {str}:
+                    raise MalformedInput(f"{device}: the names and types of measurements are strings")
+                try:
+                    rows.add(device, time, names, kinds, values)
+                except RequestError as error:
+                    refusals.append(error)
+            if not rows and not refusals:
+                raise MalformedInput("no record has a value")
+            _insert(session, rows)
+            if refusals:
+                text = f"{len(refusals)} records can't be written, all others were: {refusals[0].message}"
+                raise RequestError(text, code=refusals[0].code)
+        return JSONResponse(SUCCESS)
+
+    def _no_rows(self, session: Session, body: Mapping[str, Any]) -> JsonRows:
+        return JsonRows(session.precision, is_aligned=body.get(self._key("is_aligned")) in (True, "true"))
+
+    def _records(self, body: Mapping[str, Any]) -> Iterator[tuple[Any, ...]]:
+        lists = ("measurements_list", "data_types_list", "values_list")
+        parts = [list_of(body, "devices", str), list_of(body, "timestamps", int)]
+        parts += [list_of(body, self._key(name), list) for name in lists]
+        if len({len(part) for part in parts}) > 1:
+            lengths = ", ".join(map(str, map(len, parts)))
+            raise MalformedInput(f"devices, timestamps and lists differ in length: {lengths}")
+        return zip(*parts, strict=True)
+
+    def _answer(self, call: Call, sql: str, row_limit: int) -> Response:
+        accept = call.request.headers.get("accept", "")
+        guard = call.parameter("guard").lower() in ("true", "1")
+        for media_type, write in ((CSV, partial(csv_parts, guard=guard)), (ARROW, arrow_parts)):
+            if media_type in accept:
+                return _streamed(call, sql, write, media_type)
+        with call.session(for_user_sql=True) as session, session.query(sql) as result:
+            data_set = self.data_set(result, sql, row_limit)
+            return Response(data_set, headers=_warning_header(session), media_type="application/json")
+
+    def data_set(self, result: Result, sql: str, row_limit: int) -> str:
+        """A result as JSON in IoTDB's form. Names of series are in `expressions`, other columns in `column_names`."""
+        times, values = json_columns(result, row_limit)
+        is_listing = first_words(sql)[0] in LISTING
+        names = json.dumps(result.columns, ensure_ascii=False)
+        parts = {
+            "expressions": "null" if is_listing else names,
+            self._key("column_names"): names if is_listing else "null",
+            "timestamps": times if result.has_time else "null",
+            "values": values,
+        }
+        if self._version == 2:
+            parts["data_types"] = "null" if is_listing else json.dumps(result.type_names)
+        return "{" + ",".join(f'"{name}":{text}' for name, text in parts.items()) + "}"
+
+
+def _insert(session: Session, rows: JsonRows) -> None:
+    try:
+        session.insert_columns(rows.rows() if rows else ())
+    except RowsRefused as error:
+        # If any row can be written later, answer with its error. Then the client sends all rows again.
+        raise next(filter(is_transient, error.errors.values()), error) from error
+
+
+def _streamed(call: Call, sql: str, write: Callable[[Result], Iterator[bytes]], media_type: str) -> Response:
+    """The headers go out before the later pages are read, so they have only the warning of the first page."""
+    headers: dict[str, str] = {}
+
+    def parts() -> Generator[bytes, None, None]:
+        with call.session(for_user_sql=True) as session, session.query(sql) as result:
+            headers.update(_warning_header(session))
+            yield from write(result)
+
+    response = StreamedResponse(call.gateway, parts(), media_type)
+    response.headers.update(headers)
+    return response
+
+
+def _warning_header(session: Session) -> dict[str, str]:
+    """The body cannot have the warning, because clients that are generated from OpenAPI may refuse an unknown key."""
+    if not session.warning:
+        return {}
+    encoded = quote(session.warning, _PLAIN_IN_HEADER, errors="replace")
+    if len(encoded) > _WARNING_MAX_BYTES:
+        encoded = encoded[:_WARNING_MAX_BYTES].rpartition(" ")[0] + " ..."
+    return {"Sql-Warning": encoded.strip()}

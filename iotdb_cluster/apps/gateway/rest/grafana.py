@@ -1,0 +1,80 @@
+"""The calls of Grafana's plugin `apache-iotdb-datasource`."""
+
+import json
+import re
+from typing import Any
+
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.requests import Call
+from iotdb_cluster.apps.gateway.rest.bodies import field_of, list_of, query_of
+from iotdb_cluster.apps.gateway.rest.calls import SUCCESS, Rest
+from iotdb_cluster.apps.gateway.result_formats import AS_STRINGS, json_columns
+from iotdb_cluster.types.paths import nodes_of
+
+PANEL_ROW_LIMIT = 1_000_000
+MENU_ROW_LIMIT = 100_000
+
+
+def login(call: Call) -> Response:
+    """GET `/grafana/v1/login`: the button "Save & test" of a data source."""
+    with call.session() as session:
+        return JSONResponse({**SUCCESS, "timestamp_precision": session.precision.value})
+
+
+def expression(call: Call) -> Response:
+    """POST `/grafana/v1/query/expression`: the columns of a panel.
+
+    The plugin takes any answer with a `code` for an error, so a result has none.
+    """
+    body = query_of(call)
+    selected, above = (", ".join(list_of(body, name, str)) for name in ("expression", "prefixPath"))
+    start, end = (field_of(body, name, int) for name in ("startTime", "endTime"))
+    condition, control = (field_of(body, name, str, "").strip() for name in ("condition", "control"))
+    with call.session(for_user_sql=True) as session:
+        # Grafana sends and expects milliseconds.
+        per_ms = session.precision.per_ms
+        where = f"time >= {start * per_ms} AND time <= {end * per_ms}"
+        where += f" AND ({condition})" if condition else ""
+        control = _WINDOWS.sub(lambda found: f"{found[1]}{int(found[2]) * per_ms},{int(found[3]) * per_ms}", control)
+        sql = f"SELECT {selected} FROM {above} WHERE {where} {control}"
+        with session.query(sql) as result:
+            data_set = json.loads(Rest(1).data_set(result, sql, PANEL_ROW_LIMIT))
+            data_set["values"] = list(map(_for_plugin, data_set["values"], result.type_names))
+        if per_ms > 1 and data_set["timestamps"] is not None:
+            data_set["timestamps"] = [at // per_ms for at in data_set["timestamps"]]
+    return JSONResponse(data_set)
+
+
+def node(call: Call) -> Response:
+    """POST `/grafana/v1/node`: the names of the child nodes of a path, which may have wildcards."""
+    path = ".".join(list_of({"path": query_of(call, list)}, "path", str)) or "root"
+    return JSONResponse(sorted({nodes_of(child)[-1] for child in _first_column(call, f"SHOW CHILD PATHS {path}")}))
+
+
+def variable(call: Call) -> Response:
+    """POST `/grafana/v1/variable`: the values of a template variable. Of child paths it takes the last node."""
+    sql = field_of(query_of(call), "sql", str)
+    texts = _first_column(call, sql)
+    is_path = sql.upper().split()[:2] == ["SHOW", "CHILD"]
+    return JSONResponse([nodes_of(text)[-1] if is_path else text for text in texts])
+
+
+_WINDOWS = re.compile(r"(\bGROUP\s+BY\s*\(\s*[\[(])\s*(-?\d+)\s*,\s*(-?\d+)(?=\s*[\])])", re.IGNORECASE)
+"""The first and the last time of GROUP BY, if both are numbers."""
+
+
+def _for_plugin(column: list[Any], type_name: str) -> list[Any]:
+    """Replace values that the plugin cannot read: a null in a text column, and a boolean after a null.
+
+    Booleans become 1 and 0, as which the plugin draws them.
+    """
+    if type_name in AS_STRINGS:
+        return ["" if value is None else value for value in column]
+    return [int(value) if isinstance(value, bool) else value for value in column]
+
+
+def _first_column(call: Call, sql: str) -> list[str]:
+    with call.session(for_user_sql=True) as session, session.query(sql) as result:
+        columns = json.loads(json_columns(result, MENU_ROW_LIMIT)[1])
+    return list(map(str, columns[0])) if columns else []

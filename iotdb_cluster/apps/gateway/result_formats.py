@@ -1,0 +1,114 @@
+"""Writes query results as JSON, CSV or Arrow."""
+
+import json
+import math
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.import_export.csv_output import csv_of, written_parts
+from iotdb_cluster.client.result import Result
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.datetimes import date_text
+
+CSV = "text/csv"
+ARROW = "application/vnd.apache.arrow.stream"
+BLOB, DATE = "BLOB", "DATE"
+AS_STRINGS = ("TEXT", "STRING", BLOB, DATE)
+"""The types whose values are strings in JSON: a BLOB is `0xcafe`, and a DATE `2024-01-31`."""
+JSON_MAX_BYTES = 16 * 1024 * 1024
+
+
+class TooManyRows(RequestError):
+    """The result has more rows than the request allows, or is larger than `JSON_MAX_BYTES`."""
+
+
+def json_columns(result: Result, row_limit: int) -> tuple[str, str]:
+    """The times and the columns as JSON lists; raises `TooManyRows`.
+
+    NaN and infinities become null, because JSON cannot hold them. Without rows there are no columns, as in IoTDB.
+    """
+    times: list[str] = []
+    columns: list[list[str]] = [[] for _ in result.columns]
+    row_count = size = 0
+    result.keeps_bytes = BLOB in result.type_names
+    for page in result.pages():
+        row_count += len(page)
+        if row_count > row_limit:
+            raise TooManyRows(
+                f"the result has more than {row_limit} rows: use LIMIT, GROUP BY or a larger row_limit, or send the "
+                f"header Accept with {CSV} or {ARROW}, which have no limit"
+            )
+        if result.has_time:
+            times.append(json_items(page.times.tolist()))
+            size += len(times[-1])
+        for texts, column, type_name in zip(columns, page.columns, result.type_names, strict=True):
+            texts.append(json_items(_json_values(column.to_list(), type_name, has_bytes=result.keeps_bytes)))
+            size += len(texts[-1])
+        if size > JSON_MAX_BYTES:
+            raise TooManyRows(
+                f"the result has more than {JSON_MAX_BYTES} bytes of JSON: use LIMIT, or send the header Accept with "
+                f"{CSV} or {ARROW}, which have no limit"
+            )
+    return json_list(times), json_list(list(map(json_list, columns)) if row_count else [])
+
+
+def _json_values(values: list[Any], type_name: str, *, has_bytes: bool) -> list[Any]:
+    """The values of a column for `json.dumps`. Missing values, NaN and infinities are None."""
+    if type_name in ("FLOAT", "DOUBLE"):
+        return [value if value is not None and math.isfinite(value) else None for value in values]
+    if type_name == DATE:
+        return [None if value is None else date_text(value) for value in values]
+    if has_bytes and type_name in AS_STRINGS:
+        return [None if value is None else shown_bytes(value, type_name) for value in values]
+    return values
+
+
+def shown_bytes(value: str | bytes, type_name: str) -> str:
+    """A stored string or BLOB for JSON. A string has surrogates for its bytes that are not UTF-8."""
+    stored = value.encode(errors="surrogateescape") if isinstance(value, str) else value
+    return f"0x{stored.hex()}" if type_name == BLOB else stored.decode(errors="replace")
+
+
+def csv_parts(result: Result, *, guard: bool = False) -> Iterator[bytes]:
+    """The result as CSV, page by page. Times are in ISO 8601, so that `iotdb-cluster import` can read them.
+
+    `guard` keeps a spreadsheet from computing strings.
+    """
+    schema, tables = _tables(result, {BLOB: pa.string(), DATE: pa.string()})
+    return csv_of(schema, tables, time_places=[0] if result.has_time else [], guard=guard)
+
+
+def arrow_parts(result: Result) -> Iterator[bytes]:
+    """The result in Arrow's stream format, with one record batch for each page."""
+    return written_parts(pa.ipc.new_stream, *_tables(result, {BLOB: pa.binary()}))
+
+
+def _tables(result: Result, wanted: Mapping[str, pa.DataType]) -> tuple[pa.Schema, Iterator[pa.Table]]:
+    """The schema and the pages. `wanted` has other Arrow types for some names of types."""
+    result.keeps_bytes = BLOB in result.type_names
+    names = [""] * result.has_time + list(result.type_names)
+    schema = pa.schema(
+        [field.with_type(wanted.get(name, field.type)) for field, name in zip(result.schema, names, strict=True)]
+    )
+
+    def converted(column: pa.ChunkedArray, field: pa.Field, name: str) -> Any:
+        if field.type == pa.binary():
+            return column.cast(pa.binary())
+        if name not in wanted and column.type == field.type:
+            return column
+        return pa.array(_json_values(column.to_pylist(), name, has_bytes=True), pa.string())
+
+    return schema, (
+        pa.table(list(map(converted, each.columns, schema, names)), schema=schema) for each in result.tables()
+    )
+
+
+def json_items(values: list[Any]) -> str:
+    """The items of a JSON list, without its brackets."""
+    return json.dumps(values, ensure_ascii=False, separators=(",", ":"))[1:-1]
+
+
+def json_list(parts: list[str]) -> str:
+    return f"[{','.join(parts)}]"

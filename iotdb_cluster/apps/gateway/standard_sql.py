@@ -1,0 +1,220 @@
+"""Standard SQL over HTTP. The gateway forwards each statement to the PostgreSQL port, with the request's login."""
+
+import json
+from collections.abc import Callable, Generator, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from http import HTTPStatus
+from itertools import chain, islice
+from typing import Any
+
+import anyio.from_thread
+import pyarrow as pa
+import pyarrow.compute as pc
+from starlette.responses import JSONResponse, Response
+
+from iotdb_cluster.apps.gateway.console.statements import exact_number
+from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused, StreamedResponse
+from iotdb_cluster.apps.gateway.rest.bodies import field_of, json_of
+from iotdb_cluster.apps.gateway.result_formats import ARROW, CSV, JSON_MAX_BYTES, TooManyRows, json_items, json_list
+from iotdb_cluster.apps.import_export.csv_output import csv_of, written_parts
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
+from iotdb_cluster.apps.standard_sql.protocol.arrow_client import ArrowClient
+from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
+from iotdb_cluster.client.cluster_secrets import tls_for
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.types.gateway_proof import forwarded_for
+
+ROW_LIMIT = 10_000
+PARAMETERS_MAX_COUNT = 65_535
+ALL_DATABASES = "root"
+_PART_MAX_BYTES = 1 << 20
+"""So much of a result is converted at once. Its JSON may be several times as large."""
+
+_COLUMNS = """
+    SELECT table_schema, table_name, column_name, data_type FROM information_schema.columns
+    ORDER BY table_schema, table_name, ordinal_position
+"""
+
+_STATUSES = {
+    SqlState.INVALID_PASSWORD: HTTPStatus.UNAUTHORIZED,
+    SqlState.INVALID_AUTHORIZATION_SPECIFICATION: HTTPStatus.FORBIDDEN,
+    SqlState.INSUFFICIENT_PRIVILEGE: HTTPStatus.FORBIDDEN,
+    SqlState.CONNECTION_FAILURE: HTTPStatus.SERVICE_UNAVAILABLE,
+    SqlState.CANNOT_CONNECT_NOW: HTTPStatus.SERVICE_UNAVAILABLE,
+    SqlState.INSUFFICIENT_RESOURCES: HTTPStatus.SERVICE_UNAVAILABLE,
+    SqlState.TOO_MANY_CONNECTIONS: HTTPStatus.SERVICE_UNAVAILABLE,
+    SqlState.INTERNAL_ERROR: HTTPStatus.INTERNAL_SERVER_ERROR,
+}
+"""All other errors are faults of the request."""
+
+Batches = Iterator[pa.RecordBatch]
+Writer = Callable[[pa.Schema, Batches], Iterator[bytes]]
+
+
+class _PortError(RequestError):
+    """Carries an error of the port through the gateway's handling of requests."""
+
+    def __init__(self, error: PgError) -> None:
+        super().__init__(error.message)
+        self.state = error.state
+
+
+def answer_error(error: HttpRefused | RequestError) -> Response:
+    """`sqlstate` is null if the gateway itself has refused the request."""
+    if isinstance(error, HttpRefused):
+        return ErrorResponse({"sqlstate": None, "message": error.message}, error.status)
+    if isinstance(error, _PortError):
+        status = _STATUSES.get(error.state, HTTPStatus.BAD_REQUEST)
+        return ErrorResponse({"sqlstate": error.state, "message": error.message}, status)
+    status = HTTPStatus.SERVICE_UNAVAILABLE if is_transient(error) else HTTPStatus.BAD_REQUEST
+    return ErrorResponse({"sqlstate": None, "message": error.message}, status)
+
+
+def query(call: Call) -> Response:
+    """POST `/api/standard_sql`. The result is JSON, unless the header `Accept` asks for CSV or Arrow."""
+    accept = call.request.headers.get("accept", "")
+    if CSV in accept:
+        write = partial(_csv_parts, time_zone=_time_zone(call), guard=call.parameter("guard").lower() in ("true", "1"))
+        return StreamedResponse(call.gateway, _streamed(call, write), CSV)
+    if ARROW in accept:
+        return StreamedResponse(call.gateway, _streamed(call, _arrow_parts), ARROW)
+    with _connected(call) as client:
+        body = json_of(call)
+        limit = field_of(body, "row_limit", int, ROW_LIMIT)
+        schema, batches = _started(client, body)
+        return _json_result(schema, batches, limit if limit > 0 else ROW_LIMIT, _time_zone(call))
+
+
+def tables(call: Call) -> Response:
+    """GET `/api/standard_sql/tables`: the tables that the user may see, with their columns."""
+    columns: dict[tuple[str, str], list[dict[str, str]]] = {}
+    with _connected(call) as client:
+        _, batches = client.query(_COLUMNS)
+        for batch in batches:
+            for schema, table, name, kind in zip(*batch.to_pydict().values(), strict=True):
+                columns.setdefault((schema, table), []).append({"name": name, "type": kind})
+    listed = [{"schema": schema, "name": name, "columns": found} for (schema, name), found in columns.items()]
+    return JSONResponse({"tables": listed})
+
+
+def _time_zone(call: Call) -> str:
+    return call.account.time_zone or "UTC"
+
+
+@contextmanager
+def _connected(call: Call) -> Iterator[ArrowClient]:
+    """It logs in before the body is decompressed, so a wrong password costs no work."""
+    settings, account = call.gateway.settings, call.account
+    if settings.pg_address is None:
+        text = "this gateway has no PostgreSQL port to ask: check pg_port of its node, or pass --pg-address"
+        raise HttpRefused(HTTPStatus.NOT_IMPLEMENTED, text)
+    options = {"database": call.parameter("database", ALL_DATABASES), "timezone": _time_zone(call)}
+    tls = tls_for(settings.nodes[0])
+    if settings.key:
+        # The port is that of the gateway's own node. It may listen on loopback, which the certificate does not name.
+        tls = tls and replace(tls, host=settings.nodes[0][0])
+        options |= forwarded_for(call.client, settings.key)
+    try:
+        with ArrowClient(settings.pg_address, partial(anyio.from_thread.run, call.request.is_disconnected)) as client:
+            client.log_in(account.user, account.password, options, tls)
+            yield client
+    except PgError as error:
+        raise _PortError(error) from error
+
+
+def _started(client: ArrowClient, body: Mapping[str, Any]) -> tuple[pa.Schema, Batches]:
+    parameters = field_of(body, "parameters", list, [])
+    if len(parameters) > PARAMETERS_MAX_COUNT or any(isinstance(value, list | dict) for value in parameters):
+        raise MalformedInput(f"parameters are at most {PARAMETERS_MAX_COUNT} strings, numbers, booleans or nulls")
+    return client.query(field_of(body, "sql", str), parameters)
+
+
+def _streamed(call: Call, write: Writer) -> Generator[bytes, None, None]:
+    with _connected(call) as client:
+        schema, batches = _started(client, json_of(call))
+        # Most errors occur before the first batch. The status can still tell them then.
+        first = list(islice(batches, 1))
+        yield from write(schema, chain(first, batches))
+
+
+def _arrow_parts(schema: pa.Schema, batches: Batches) -> Iterator[bytes]:
+    return written_parts(pa.ipc.new_stream, schema, (pa.Table.from_batches([batch]) for batch in batches))
+
+
+def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bool) -> Iterator[bytes]:
+    """Numbers and booleans stay as they are. Other values are in PostgreSQL's text form."""
+    shown = pa.schema([field if _is_plain(field.type) else field.with_type(pa.string()) for field in schema])
+
+    def shown_table(batch: pa.RecordBatch) -> pa.Table:
+        columns = [column if _is_plain(column.type) else _texts(column, time_zone) for column in batch.columns]
+        return pa.table(columns, schema=shown)
+
+    return csv_of(shown, map(shown_table, batches), guard=guard)
+
+
+def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str) -> Response:
+    """At most `limit` rows and `JSON_MAX_BYTES` of values, by column. `is_cut` says that the result has more."""
+    columns: list[list[str]] = [[] for _ in schema]
+    rows_left, bytes_left = limit, JSON_MAX_BYTES
+    is_cut = False
+    for batch in batches:
+        taken_count = 0
+        for row_count, texts, size in _json_parts(batch.slice(0, min(rows_left, len(batch))), time_zone, bytes_left):
+            for parts, text in zip(columns, texts, strict=True):
+                parts.append(text)
+            taken_count += row_count
+            bytes_left -= size
+        rows_left -= taken_count
+        if is_cut := taken_count < len(batch):
+            break
+    if is_cut and rows_left == limit:
+        raise TooManyRows(
+            f"the first row has more than {JSON_MAX_BYTES} bytes of JSON: select less, or send the header Accept with "
+            f"{CSV} or {ARROW}, which have no limit"
+        )
+    names, types = json_items(schema.names), json_items([pg_type_of(field.type).sql_name for field in schema])
+    values = json_list(list(map(json_list, columns)))
+    text = f'{{"names":[{names}],"types":[{types}],"columns":{values},"is_cut":{json.dumps(is_cut)}}}'
+    return Response(text, media_type="application/json")
+
+
+def _json_parts(batch: pa.RecordBatch, time_zone: str, max_bytes: int) -> Iterator[tuple[int, list[str], int]]:
+    """The first rows that fit into `max_bytes`, in parts. A part is its number of rows, its columns, and its size.
+
+    Only the JSON tells its size: a boolean has one bit in Arrow, and six bytes there.
+    """
+    pending = [batch] if len(batch) else []
+    while pending:
+        part = pending.pop()
+        if len(part) == 1 or part.nbytes <= _PART_MAX_BYTES:
+            texts = [json_items(_json_values(column, time_zone)) for column in part.columns]
+            if (size := sum(len(text.encode()) + len(",") for text in texts)) <= max_bytes:
+                max_bytes -= size
+                yield len(part), texts, size
+                continue
+        if len(part) == 1:
+            return
+        pending += [part.slice(len(part) // 2), part.slice(0, len(part) // 2)]
+
+
+def _json_values(column: pa.Array, time_zone: str) -> list[Any]:
+    if _is_plain(column.type):
+        return [exact_number(value) for value in column.to_pylist()]
+    values: list[Any] = _texts(column, time_zone).to_pylist()
+    return values
+
+
+def _is_plain(kind: pa.DataType) -> bool:
+    return bool(pa.types.is_boolean(kind) or pa.types.is_integer(kind) or pa.types.is_floating(kind))
+
+
+def _texts(column: pa.Array, time_zone: str) -> pa.Array:
+    """Times are in ISO 8601, which JavaScript and `iotdb-cluster import` read."""
+    texts = text_cells(column, time_zone).cast(pa.string())
+    if not pa.types.is_timestamp(column.type):
+        return texts
+    return pc.replace_substring_regex(pc.replace_substring(texts, " ", "T"), r"([+-]\d\d)$", r"\1:00")

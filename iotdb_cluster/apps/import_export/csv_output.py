@@ -1,0 +1,50 @@
+"""Writes the tables of a result as CSV, for exported files and for the gateway."""
+
+import io
+from collections.abc import Callable, Collection, Iterator
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.csv
+
+from iotdb_cluster.apps.import_export.binary_columns import as_digits
+from iotdb_cluster.apps.import_export.guard import guarded_tables
+from iotdb_cluster.client.time_texts import time_texts
+
+
+def csv_of(
+    schema: pa.Schema, tables: Iterator[pa.Table], *, time_places: Collection[int] = (), guard: bool = False
+) -> Iterator[bytes]:
+    """The headings, and then one part for each table. Bytes are written as 0x0aff.
+
+    The timestamps in the columns at `time_places` are written in ISO 8601. `guard` keeps a spreadsheet from computing
+    strings. It comes first, so that a time before the calendar, which is a negative number, gets no apostrophe.
+    """
+    if guard:
+        schema, tables = guarded_tables(schema, tables)
+    written = pa.schema(
+        field.with_type(pa.string()) if place in time_places or pa.types.is_binary(field.type) else field
+        for place, field in enumerate(schema)
+    )
+
+    def converted(table: pa.Table) -> pa.Table:
+        columns = [
+            time_texts(column) if place in time_places else as_digits(column)
+            for place, column in enumerate(table.columns)
+        ]
+        return pa.table(columns, schema=written)
+
+    return written_parts(pyarrow.csv.CSVWriter, written, map(converted, tables))
+
+
+def written_parts(writer_of: Callable[..., Any], schema: pa.Schema, tables: Iterator[pa.Table]) -> Iterator[bytes]:
+    """What one of Arrow's writers makes of the tables, in one part for each."""
+    out = io.BytesIO()
+    with writer_of(out, schema) as writer:
+        yield out.getvalue()
+        for table in tables:
+            out.truncate(out.seek(0))
+            writer.write_table(table)
+            yield out.getvalue()
+        out.truncate(out.seek(0))
+    yield out.getvalue()

@@ -1,0 +1,215 @@
+"""Exports series to a file, part by part. Parts beside the file let an export continue after an interruption."""
+
+import json
+import os
+import shutil
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict, dataclass
+from itertools import chain
+from pathlib import Path
+from typing import BinaryIO
+
+import pyarrow as pa
+import pyarrow.parquet
+
+from iotdb_cluster.apps.import_export.binary_columns import joined, with_binary
+from iotdb_cluster.apps.import_export.exporter.formats import CSV, PARQUET, WRITERS, is_part, with_types
+from iotdb_cluster.apps.import_export.exporter.mixed_types import split_by_types
+from iotdb_cluster.apps.import_export.guard import guarded_tables
+from iotdb_cluster.apps.import_export.tool_form import write_tool_csv
+from iotdb_cluster.client.result import TIME
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import CommandRefused, RequestError
+from iotdb_cluster.sql.names import name_text, path_text
+from iotdb_cluster.sql.times import time_text
+from iotdb_cluster.system.new_files import make_directories, sync_directory, sync_file, synced, write_file
+from iotdb_cluster.types.paths import split_series, stored_path
+from iotdb_cluster.types.precision import Precision
+
+PARTS_SUFFIX = ".export"
+STATE_FILE = "state.json"
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    source: str
+    columns: str = ""
+    rows: int = 0
+    parts: int = 0
+    last_time: int | None = None
+    """The time of the last row; None if rows have no times."""
+
+
+class Parts:
+    """The directory beside the target with the fetched rows as Parquet files. A small export does not need it."""
+
+    def __init__(self, target: Path) -> None:
+        self.directory = target.with_name(target.name + PARTS_SUFFIX)
+        self.state = State("")
+
+    def begin(self, source: str, *, resume: bool) -> State:
+        """The state to continue from; a new one without `resume`. Raises `CommandRefused` for another export."""
+        self.state = State(source)
+        file = self.directory / STATE_FILE
+        if not resume:
+            self.remove()
+        elif file.exists():
+            try:
+                self.state = State(**json.loads(file.read_text(encoding="utf-8")))
+            except (ValueError, TypeError) as error:
+                raise CommandRefused(
+                    f"{file}: is not the state of an export ({error}); remove {self.directory}"
+                ) from error
+            if self.state.source != source:
+                raise CommandRefused(f"{self.directory}: holds parts of another export ({self.state.source}); "
+                                     "run without --resume to begin anew")  # fmt: skip
+        return self.state
+
+    def add(self, table: pa.Table) -> None:
+        """Write one more part. After a crash it is either complete or not there."""
+        make_directories(self.directory)
+        state = self.state
+        with synced(self._path(state.parts).open("wb")) as out:
+            pa.parquet.write_table(table, out)
+        last = table.column(0)[-1].cast(pa.int64()).as_py() if table.schema.names[:1] == [TIME] else None
+        self.state = State(state.source, columns_of(table.schema), state.rows + len(table), state.parts + 1, last)
+        write_file(self.directory / STATE_FILE, json.dumps(asdict(self.state)).encode())
+
+    def paths(self) -> list[Path]:
+        return [self._path(number) for number in range(self.state.parts)]
+
+    def remove(self) -> None:
+        if (self.directory / STATE_FILE).exists():
+            shutil.rmtree(self.directory)
+
+    def _path(self, number: int) -> Path:
+        return self.directory / f"{number:06}.parquet"
+
+
+def export_query(
+    session: Session,
+    source: str,
+    target: Path,
+    shape: str | None,
+    on_progress: Callable[[int], None],
+    *,
+    resume: bool = False,
+    tool: bool = False,
+    typed_header: bool = False,
+    guard: bool = True,
+    may_replace: bool = True,
+) -> int:
+    """Write a query, or the series of a path or pattern, into a new file; returns the number of rows.
+
+    The file appears when it is complete. `on_progress` is called with the number of fetched rows. After an
+    interruption, `resume` continues. Series are read from the last time on. A query runs again and skips the rows that
+    are there. `guard` keeps spreadsheets from computing strings of a CSV file.
+    """
+    kind = shape or target.suffix.removeprefix(".").lower()
+    if kind not in WRITERS or (tool and kind != CSV):
+        allowed = CSV if tool else "csv, json or parquet"
+        raise CommandRefused(f"{target}: pass --format {allowed}, or end the name with it")
+    if not target.parent.is_dir():
+        raise CommandRefused(f"{target}: there is no directory {target.parent}; make it first")
+    if not may_replace:
+        _check_absent(target)
+    write = write_tool_csv if tool else WRITERS[kind]
+    parts = Parts(target)
+    state = parts.begin(source, resume=resume)
+    is_query = source.lower().split(None, 1)[:1] == ["select"]
+    begin = None if state.last_time is None else state.last_time + 1
+    query = source if is_query else select_of(source, session.precision, begin)
+    if not is_query:
+        # In this dialect, a path means all series below it.
+        session.dialect = "2020"
+    with _rows_of(session, query) as (schema, tables):
+        if state.parts and state.columns != columns_of(schema):
+            raise CommandRefused(f"{source}: has other columns than when the export began; run it without --resume")
+        tables = skip_rows(tables, state.rows, state.last_time) if is_query else tables
+        rest: list[pa.Table] = []
+        on_progress(state.rows)
+        for table in tables:
+            rest.append(table)
+            if is_part(rest):
+                parts.add(joined(schema, rest))
+                rest = []
+            on_progress(parts.state.rows + sum(map(len, rest)))
+    schema = with_binary(schema, [*map(pa.parquet.read_schema, parts.paths()), *(table.schema for table in rest)])
+    tables = (table.cast(schema) for table in chain(map(pa.parquet.read_table, parts.paths()), rest))
+    labelled = with_types(schema) if typed_header and kind != PARQUET else schema
+    tables = (table.rename_columns(labelled.names) for table in tables)
+    if guard and kind == CSV and not tool:
+        labelled, tables = guarded_tables(labelled, tables)
+    with _complete_file(target, may_replace=may_replace) as out:
+        rows = write(labelled, tables, out)
+    parts.remove()
+    return rows
+
+
+def _check_absent(target: Path) -> None:
+    if target.exists():
+        raise CommandRefused(f"{target} exists, and may be the only copy of its points: choose another name")
+
+
+@contextmanager
+def _complete_file(target: Path, *, may_replace: bool) -> Iterator[BinaryIO]:
+    """A file that gets its name only if the block succeeds."""
+    unfinished = target.with_name(target.name + ".part")
+    try:
+        with unfinished.open("wb") as out:
+            yield out
+            sync_file(out)
+        if not may_replace:
+            _check_absent(target)
+    except BaseException:
+        unfinished.unlink(missing_ok=True)
+        raise
+    os.replace(unfinished, target)
+    # The user may drop the database next, which is durable at once.
+    sync_directory(target.parent)
+
+
+@contextmanager
+def _rows_of(session: Session, query: str) -> Iterator[tuple[pa.Schema, Iterator[pa.Table]]]:
+    with ExitStack() as opened:
+        try:
+            result = opened.enter_context(session.query(query))
+            result.keeps_bytes = True
+            found = result.schema, result.tables()
+        except RequestError as error:
+            split = None if is_transient(error) else split_by_types(session, query)
+            if split is None:
+                raise
+            found = split
+        yield found
+
+
+def select_of(path: str, precision: Precision, first: int | None = None, last: int | None = None) -> str:
+    """The query for a series, or for all series below a prefix or pattern; times are included."""
+    device, name = split_series(stored_path(path))
+    bounds = [f"time {sign} {time_text(at, precision)}" for sign, at in ((">=", first), ("<=", last)) if at is not None]
+    where = f" WHERE {' AND '.join(bounds)}" if bounds else ""
+    return f"SELECT {name_text(name)} FROM {path_text(device)}{where}" if device else f"SELECT * FROM {path}{where}"
+
+
+def skip_rows(tables: Iterable[pa.Table], rows: int, last_time: int | None) -> Iterator[pa.Table]:
+    """Skip `rows` rows; raises `CommandRefused` if the last of them has another time than before."""
+    for table in tables:
+        if rows > len(table):
+            rows -= len(table)
+            continue
+        if rows and last_time is not None and table.column(0)[rows - 1].cast(pa.int64()).as_py() != last_time:
+            raise CommandRefused("the rows of the query have changed since the export began; run it without --resume")
+        if rows < len(table):
+            yield table.slice(rows)
+        rows = 0
+    if rows:
+        raise CommandRefused("the query has fewer rows than when the export began; run it without --resume")
+
+
+def columns_of(schema: pa.Schema) -> str:
+    """Names and types of the columns, as a text that can be compared. Some parts have texts as bytes."""
+    types = [pa.string() if pa.types.is_binary(kind) else kind for kind in schema.types]
+    return ", ".join(f"{name} {kind}" for name, kind in zip(schema.names, types, strict=True))

@@ -1,0 +1,113 @@
+"""Writes results as CSV, JSON or Parquet."""
+
+import json
+import math
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, BinaryIO
+
+import pyarrow as pa
+import pyarrow.parquet
+
+from iotdb_cluster.apps.import_export.binary_columns import as_digits
+from iotdb_cluster.apps.import_export.csv_output import csv_of
+from iotdb_cluster.client.pages import plain_floats
+from iotdb_cluster.client.tables.arrow import type_name_of
+from iotdb_cluster.client.time_texts import time_texts
+from iotdb_cluster.types.schema import LogicalType
+
+CSV, JSON, PARQUET = "csv", "json", "parquet"
+
+DEVICE = "Device"
+"""The column of devices in the result of a query by device."""
+
+PART_ROWS = 100_000
+PART_BYTES = 64 * 1024 * 1024
+"""Pages are joined until they have so many rows or bytes."""
+
+
+def write_csv(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
+    """Write rows with times in ISO 8601; a gap and an empty text look the same. Returns the number of rows.
+
+    A binary column has the heading `name(BLOB)` and values such as 0x0aff.
+    """
+    counts = []
+
+    def counted(table: pa.Table) -> pa.Table:
+        counts.append(len(table))
+        return table
+
+    headed = pa.schema(_typed(field) if pa.types.is_binary(field.type) else field for field in schema)
+    time_places = [place for place, field in enumerate(schema) if pa.types.is_timestamp(field.type)]
+    out.writelines(csv_of(headed, map(counted, tables), time_places=time_places))
+    return sum(counts)
+
+
+def write_parquet(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
+    """Write rows with the types of the result; returns the number of rows."""
+    count = 0
+    with pyarrow.parquet.ParquetWriter(out, schema) as writer:
+        for table in _gathered(tables):
+            writer.write_table(table)
+            count += len(table)
+    return count
+
+
+def write_json(schema: pa.Schema, tables: Iterator[pa.Table], out: BinaryIO) -> int:
+    """Write a list with one object in each line. Returns the number of rows.
+
+    NaN, infinities and bytes (0x0aff) become texts, because JSON does not have them.
+    """
+    labels = schema.names
+    count = 0
+    out.write(b"[")
+    for table in tables:
+        columns = [_in_json(column) for column in table.columns]
+        for values in zip(*columns, strict=True):
+            entry = json.dumps(dict(zip(labels, values, strict=True)), ensure_ascii=False)
+            out.write((",\n" if count else "\n").encode() + entry.encode())
+            count += 1
+    out.write(b"\n]\n")
+    return count
+
+
+Writer = Callable[[pa.Schema, Iterator[pa.Table], BinaryIO], int]
+
+WRITERS: dict[str, Writer] = {CSV: write_csv, JSON: write_json, PARQUET: write_parquet}
+
+
+def with_types(schema: pa.Schema) -> pa.Schema:
+    """Give each column of a series a heading such as `name(FLOAT)`, from which an import takes the type."""
+    return pa.schema(
+        field if pa.types.is_timestamp(field.type) or (place < 2 and field.name == DEVICE) else _typed(field)
+        for place, field in enumerate(schema)
+    )
+
+
+def _typed(field: pa.Field) -> pa.Field:
+    kind = LogicalType.BLOB.name if pa.types.is_binary(field.type) else type_name_of(field)
+    return field.with_name(f"{field.name.removesuffix(f'({type_name_of(field)})').removesuffix(f'({kind})')}({kind})")
+
+
+def is_part(pages: Sequence[pa.Table]) -> bool:
+    return sum(map(len, pages)) >= PART_ROWS or sum(each.nbytes for each in pages) >= PART_BYTES
+
+
+def _gathered(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
+    """Join pages to row groups of a useful size."""
+    waiting: list[pa.Table] = []
+    for table in tables:
+        waiting.append(table)
+        if is_part(waiting):
+            yield pa.concat_tables(waiting)
+            waiting = []
+    if waiting:
+        yield pa.concat_tables(waiting)
+
+
+def _in_json(column: pa.ChunkedArray) -> list[Any]:
+    values: list[Any] = (
+        time_texts(column) if pa.types.is_timestamp(column.type) else as_digits(plain_floats(column))
+    ).to_pylist()
+    if not pa.types.is_floating(column.type):
+        return values
+    return [str(value) if value is not None and not math.isfinite(value) else value for value in values]

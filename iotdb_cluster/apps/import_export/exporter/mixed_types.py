@@ -1,0 +1,72 @@
+"""Exports a query by device whose devices have the same measurement with different types.
+
+A column of a result has one type, so the cluster refuses such a query. This runs one query for each set of devices
+that have the same series. A measurement then gets one column for each of its types, such as `x(INT32)` and `x(TEXT)`.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.import_export.exporter.formats import DEVICE
+from iotdb_cluster.apps.import_export.importer.columns import WHOLE
+from iotdb_cluster.client.result import TIME
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.arrow import type_name_of
+from iotdb_cluster.sql.names import name_text, path_text
+from iotdb_cluster.types.paths import split_series, stored_node, stored_path
+
+_DEVICES_IN_QUERY = 200
+_BY_DEVICE = re.compile(
+    r"\s*(?P<series>SELECT\s(?:[^(`]|`[^`]*`)+?\sFROM\s(?:[^`]|`[^`]*`)+?)"
+    r"(?P<rest>\s(?:WHERE\s(?:(?!\b(?:S?LIMIT|S?OFFSET|ORDER|GROUP|FILL)\b).)+?\s)?(?:GROUP|ALIGN)\s+BY\s+DEVICE)[\s;]*",
+    re.IGNORECASE | re.DOTALL,
+)
+"""Only a query for raw points gives the same rows when it is divided."""
+
+
+def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa.Table]] | None:
+    """The columns and rows of such a query; None if it is of another kind."""
+    found = _BY_DEVICE.fullmatch(query)
+    if found is None:
+        return None
+    with session.query(f"{found['series']} WHERE time < 0 AND time > 0") as result:
+        time, *series = result.schema
+    if not all(each.name.startswith(WHOLE) for each in series):
+        return None
+    fields: dict[tuple[str, str], pa.Field] = {}
+    of_device: dict[str, set[tuple[str, str]]] = {}
+    for each in series:
+        device, measurement = split_series(stored_path(each.name))
+        fields.setdefault((measurement, type_name_of(each)), each)
+        of_device.setdefault(device, set()).add((measurement, type_name_of(each)))
+    types = Counter(measurement for measurement, _ in fields)
+    if len(types) == len(fields):
+        return None
+    columns = {
+        (name, kind): field.with_name(path_text(name) + (f"({kind})" if types[name] > 1 else ""))
+        for (name, kind), field in sorted(fields.items())
+    }
+    alike: dict[tuple[tuple[str, str], ...], list[str]] = {}
+    for device, own in sorted(of_device.items()):
+        alike.setdefault(tuple(sorted(own)), []).append(path_text(device))
+
+    def tables() -> Iterator[pa.Table]:
+        for own, devices in alike.items():
+            names = ", ".join(name_text(name) for name, _ in own)
+            for first in range(0, len(devices), _DEVICES_IN_QUERY):
+                paths = ", ".join(devices[first : first + _DEVICES_IN_QUERY])
+                with session.query(f"SELECT {names} FROM {paths}{found['rest']}") as part:
+                    part.keeps_bytes = True
+                    for table in part.tables():
+                        values = dict(zip(map(stored_node, table.column_names[2:]), table.columns[2:], strict=True))
+                        arrays = [
+                            values[key[0]] if key in own else pa.nulls(len(table), field.type)
+                            for key, field in columns.items()
+                        ]
+                        yield pa.table([*table.columns[:2], *arrays], names=schema.names)
+
+    schema = pa.schema([time.with_name(TIME), pa.field(DEVICE, pa.string()), *columns.values()])
+    return schema, tables()

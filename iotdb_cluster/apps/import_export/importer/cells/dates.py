@@ -1,0 +1,196 @@
+"""Splits written dates and times of day into their parts, and finds the order of day, month and year."""
+
+from collections import Counter
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.import_export.importer.cells.values import mask_of
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.precision import Precision
+
+ORDERS = ("ymd", "dmy", "mdy")
+
+ZONE_HOURS = {
+    "Z": 0, "UTC": 0, "GMT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "MEZ": 1, "MESZ": 2, "EET": 2, "EEST": 3,
+    "JST": 9, "KST": 9, "AEST": 10, "AEDT": 11, "EST": -5, "EDT": -4, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8,
+    "PDT": -7,
+}  # fmt: skip
+"""Abbreviations of zones. CST, IST and BST are missing, because each has several meanings."""
+
+_MONTH_NAMES = (
+    "jan janv januar january ene gen|feb februar february févr fév|mar march mär märz mrz mars mrt|apr april avr abr|"
+    "may mai mei mag|jun june juni juin giu|jul july juli juil lug|aug august août ago|sep sept september set|"
+    "oct october okt oktober ott|nov november|dec december dez dezember déc dic"
+)
+_MONTHS = {name: month for month, names in enumerate(_MONTH_NAMES.split("|"), 1) for name in names.split()}
+
+_MOMENT = (
+    r"^\s*(?P<first>\d{4}|\d\d?)(?P<mark>[-./])(?P<second>\d\d?|[A-Za-zäéû]{3,9})(?P<same_mark>[-./])(?P<third>\d{4}|\d\d?)"
+    r"(?:[T ,_]\s*(?P<hour>\d\d?)(?:[:.h ](?P<minute>\d\d?)(?:[:. ](?P<fine>\d\d?)(?:[.,:](?P<fraction>\d{0,9}))?)?)?"
+    r"[\s\x{202f}]*(?:(?P<half>[AaPp])\.?[Mm]\.?)?)?"
+    r"\s*(?P<zone>[A-Z]{1,4})?\s*(?:(?P<sign>[+-])(?P<offset_hour>\d\d?):?(?P<offset_minute>\d\d)?(?: [A-Z]{3,4})?)?"
+    r"(?:\[[\w/+-]+\])?\s*$"
+)
+_DAY = r"(\d\d?)(?:st|nd|rd|th)?"
+_DATE = r"^(\s*\d+[-./]\w+[-./]\d+[T ]+)"
+_WHOLE_DAY = r"\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}"
+_UNTIL = r"(?:/| [-–] )"
+_DURATION = r"PT?\d\w*"
+PERIODS = (
+    rf"^(.*?\d:\d\d[^/]*?){_UNTIL}(?:\d[-\d./:T ,+Z]*|{_DURATION})\s*$",
+    rf"^\s*({_WHOLE_DAY}){_UNTIL}(?:{_WHOLE_DAY}|{_DURATION})\s*$",
+)
+"""`START/END`, `START - END` and `START/PT15M`, with the start as the only group."""
+_REWRITES = (
+    *((pattern, r"\1") for pattern in PERIODS),
+    (r"^\s*((?:19|20)\d\d)([01]\d)([0-3]\d)[T_ -]*(\d|$)", r"\1-\2-\3 \4"),  # 20240314
+    (r"^\s*(\d{4})(?: +|年)(\d\d?)(?: +|月)(\d\d?)日? *", r"\1-\2-\3 "),  # three columns
+    (r"(?i)^\s*(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*\.?,?\s+", ""),
+    (rf"^\s*{_DAY}[-./ ]*([A-Za-zäéû]{{3,9}})[-./ ,]*(\d{{4}}|\d\d)(?:[ ,]+|$)", r"\1.\2.\3 "),  # 4 Mar 2024
+    # 04MAR24:10:00. After a blank, two digits before a colon are the hour of a time without a year.
+    (rf"^\s*{_DAY}[-./ ]*([A-Za-zäéû]{{3,9}})(?:[-./ ,]*(\d{{4}})|[-./]?(\d\d)):", r"\1.\2.\3\4 "),
+    (r"^([A-Za-zäéû]{3}) +(\d\d?) (\d\d:\d\d:\d\d(?: [A-Z]+)?) (\d{4})$", r"\2.\1.\4 \3"),  # Mar 4 10:00:00 2024
+    (
+        rf"^\s*([A-Za-zäéû]{{3,9}})[-./ ]+{_DAY}[-/, ]+(\d{{4}}|\d\d)(?:[ ,]+(?:at |@ )?|$)",
+        r"\2.\1.\3 ",
+    ),  # March 4, 2024
+    (rf"{_DATE}(\d\d)(\d\d)(\d\d)(?:[.,](\d+)|(\d{{3}}))?(\D|$)", r"\1\2:\3:\4.\5\6\7"),  # 100000
+    (rf"{_DATE}(\d\d)(\d\d)(\D|$)", r"\1\2:\3\4"),  # 1000
+)
+"""Other forms, and how to turn them into one that `_MOMENT` matches."""
+
+_CENTURY_BEGINS = 69
+"""Years of two digits are 1969 to 2068, as in POSIX."""
+_ENOUGH_DATES = 40
+
+
+def moments_of(texts: pa.Array) -> pa.StructArray:
+    """The parts of each text that is a date, with or without a time of day; null for other texts."""
+    parts = pc.extract_regex(texts, _MOMENT)
+    for pattern, replacement in _REWRITES:
+        if not parts.null_count:
+            break
+        before, texts = texts, pc.replace_substring_regex(texts, pattern, replacement)
+        if not texts.equals(before):
+            parts = pc.extract_regex(texts, _MOMENT)
+    return parts
+
+
+def has_clock(parts: pa.StructArray) -> NDArray[np.bool_]:
+    return ~_is(parts, "hour", "")
+
+
+def local_times(
+    parts: pa.StructArray, order: str, precision: Precision, years: range
+) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
+    """The local times of moments, and a mask of those that exist. `order` is for dates that do not show theirs."""
+    first, third = _numbers(parts, "first"), _numbers(parts, "third")
+    second, is_named = _months(parts)
+    first_digits, third_digits = (pc.utf8_length(_texts(parts, name)).to_numpy() for name in ("first", "third"))
+    year_first = (first_digits == 4) | ((order == "ymd") & (third_digits < 4) & ~is_named)
+    day_first = (order == "dmy") | is_named | (_is(parts, "mark", ".") & (order != "mdy"))
+    year, year_digits = np.where(year_first, first, third), np.where(year_first, first_digits, third_digits)
+    year = np.where(year_digits == 2, year + np.where(year < _CENTURY_BEGINS, 2000, 1900), year)
+    month = np.where(year_first | day_first, second, first)
+    day = np.where(year_first, third, np.where(day_first, first, second))
+    hour, minute, fine = (_numbers(parts, name) for name in ("hour", "minute", "fine"))
+    hour = np.where(_is(parts, "half", ""), hour, hour % 12 + 12 * _is(parts, "half", "P", "p"))
+    fraction = pc.utf8_slice_codeunits(pc.utf8_rpad(_texts(parts, "fraction"), 9, "0"), 0, precision.digits)
+    exists = (year_first | day_first | (order == "mdy")) & mask_of(
+        pc.equal(_texts(parts, "mark"), _texts(parts, "same_mark"))
+    )
+    exists &= (
+        (month >= 1) & (month <= 12) & (day >= 1) & (year_digits >= 2) & (year >= years.start) & (year < years.stop)
+    )
+    # Some loggers call midnight at the end of a day 24:00.
+    exists &= (minute < 60) & (fine < 60) & ((hour < 24) | ((hour == 24) & (minute == 0) & (fine == 0)))
+    months = np.where(exists, (year - 1970) * 12 + month - 1, 0)
+    begin, end = (np.asarray(each).astype("datetime64[M]").astype("datetime64[D]").astype(np.int64)
+                  for each in (months, months + 1))  # fmt: skip
+    exists &= day <= end - begin
+    seconds = np.where(exists, (((begin + day - 1) * 24 + hour) * 60 + minute) * 60 + fine, 0)
+    return seconds * precision.per_second + fraction.cast(pa.int64()).to_numpy(), exists
+
+
+def offsets_s(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool_], NDArray[np.bool_]]:
+    """The offsets of moments from UTC, a mask of those that have one, and a mask of those without an unknown zone."""
+    minutes = _numbers(parts, "offset_hour") * 60 + _numbers(parts, "offset_minute")
+    named = _looked_up(_texts(parts, "zone"), {"": 0, **ZONE_HOURS})
+    has_sign = ~_is(parts, "sign", "")
+    minutes = np.where(
+        has_sign, np.where(_is(parts, "sign", "-"), -minutes, minutes), named.fill_null(0).to_numpy() * 60
+    )
+    return minutes * 60, has_sign | ~_is(parts, "zone", ""), mask_of(named.is_valid()) & (abs(minutes) < 24 * 60)
+
+
+def order_of(pieces: Iterable[pa.Array]) -> str:
+    """The order of the dates in a column, which is read until that is certain. Raises `ValueRefused` if it never is."""
+    dates: dict[tuple[int, int, int], str] = {}
+    for texts in pieces:
+        parts = moments_of(texts)
+        is_open = mask_of(parts.is_valid()) & (pc.utf8_length(_texts(parts, "first")).to_numpy() < 4)
+        rows = np.flatnonzero(is_open & ~_months(parts)[1])
+        found = np.stack([_numbers(parts, "first"), _months(parts)[0], _numbers(parts, "third")], axis=1)[rows]
+        _, firsts = np.unique(found @ np.array([10**6, 10**4, 1]), return_index=True)
+        for at in np.sort(firsts).tolist():
+            dates.setdefault(tuple(found[at].tolist()), texts[rows[at]].as_py().strip())
+        if not dates and parts.null_count < len(parts):
+            return "dmy" if is_open.any() else "ymd"
+        if len(_orders(dates)) == 1 and (len(dates) >= _ENOUGH_DATES or next(iter(dates))[2] > 99):
+            break
+    orders = _orders(dates)
+    if len(orders) > 1:
+        what = "the day or the year" if "ymd" in orders else "the day or the month"
+        options = " or ".join(f"--time-format {order}" for order in orders)
+        raise ValueRefused(
+            f"'{next(iter(dates.values()))[:60]}' does not say whether {what} comes first: pass {options}"
+        )
+    return orders[0] if orders else "ymd"
+
+
+def _orders(dates: dict[tuple[int, int, int], str]) -> list[str]:
+    if not dates:
+        return []
+    votes = Counter("ymd" if a > 31 else "dmy" if a > 12 else "mdy" for a, b, _ in dates if (a > 12) != (b > 12))
+    if not votes:
+        is_day_first = "." in next(iter(dates.values()))[:3] or all(a == b for a, b, _ in dates)
+        return ["dmy"] if is_day_first else ["dmy", "mdy"]
+    order = votes.most_common(1)[0][0]
+    firsts, _, thirds = map(set, zip(*dates, strict=True))
+    this_year = datetime.now(UTC).year % 100
+    # 24.03.14 may begin with the year. Days change more often than years, and recent years are likelier.
+    may_be_ymd = 12 < min(firsts) <= max(firsts) <= this_year and 0 < min(thirds) <= max(thirds) <= 31
+    is_dmy_likely = (len(firsts), max(firsts) <= max(thirds) <= this_year) >= (len(thirds), True)
+    return ["dmy", "ymd"] if order == "dmy" and may_be_ymd and not is_dmy_likely else [order]
+
+
+def _months(parts: pa.StructArray) -> tuple[NDArray[np.int64], NDArray[np.bool_]]:
+    """The middle part of dates as numbers, and a mask of those that were names."""
+    texts = _texts(parts, "second")
+    is_name = pc.utf8_is_alpha(texts)
+    if not pc.any(is_name).as_py():
+        return _numbers(parts, "second"), mask_of(is_name)
+    numbers = {f"{number:0{width}}": number for number in range(32) for width in (1, 2)}
+    return _looked_up(pc.utf8_lower(texts), _MONTHS | numbers).fill_null(0).to_numpy(), mask_of(is_name)
+
+
+def _looked_up(texts: pa.Array, numbers: dict[str, int]) -> pa.Array:
+    return pa.array(list(numbers.values()), pa.int64()).take(pc.index_in(texts, value_set=pa.array(list(numbers))))
+
+
+def _texts(parts: pa.StructArray, name: str) -> pa.Array:
+    return pc.struct_field(parts, name).fill_null("")
+
+
+def _is(parts: pa.StructArray, name: str, *texts: str) -> NDArray[np.bool_]:
+    return mask_of(pc.is_in(_texts(parts, name), value_set=pa.array(texts)))
+
+
+def _numbers(parts: pa.StructArray, name: str) -> NDArray[np.int64]:
+    numbers: NDArray[np.int64] = pc.ascii_lpad(_texts(parts, name), 1, "0").cast(pa.int64()).to_numpy()
+    return numbers

@@ -1,0 +1,256 @@
+"""Tells what kind of value each string of a column is, and converts strings to values of a type.
+
+The kinds are bits. The union of the bits of a series says which type holds all of its values.
+"""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import TypeAlias
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import Mask
+
+Kinds: TypeAlias = NDArray[np.uint64]
+
+MARK = 1 << 0  # stands for no value: n/a, #DIV/0!
+TEXT = 1 << 1
+BOOLEAN = 1 << 2
+BIT = 1 << 3  # 0 or 1
+WHOLE = 1 << 4
+HUNDREDS = 1 << 5  # 998, which has no use for a thousands separator
+BEYOND_DOUBLE = 1 << 6
+BEYOND_INT64 = 1 << 7
+ZEROS = 1 << 8  # 007
+REAL = 1 << 9  # 1e5, inf
+POINT, COMMA = 1 << 10, 1 << 11  # 20.5 or 1,234.5; 20,5 or 1.234,5
+MAYBE_POINT, MAYBE_COMMA = 1 << 12, 1 << 13  # 1.002; 1,002
+BY_COMMAS, BY_POINTS = 1 << 14, 1 << 15  # 1,234,567; 1.234.567
+DECORATED = 1 << 16  # has more than digits, a decimal mark and a usual sign
+NO_UNIT = 1 << 17
+"""Each further bit is a unit of the column."""
+
+UNITS_MAX = 46
+FRACTIONS = REAL | POINT | COMMA | MAYBE_POINT | MAYBE_COMMA
+NUMBERS = BIT | WHOLE | FRACTIONS
+SHOWS_MARK = {".": POINT | BY_COMMAS, ",": COMMA | BY_POINTS}
+"""The kinds that have only one meaning, by their decimal mark."""
+
+NO_VALUE = frozenset(
+    [
+        "",
+        "-",
+        "--",
+        "---",
+        "?",
+        "n/a",
+        "na",
+        "n.a.",
+        "nan",
+        "-nan",
+        "+nan",
+        "nil",
+        "none",
+        "null",
+        "unavailable",
+        "unknown",
+    ]
+)
+"""Strings that stand for a missing value, in lower case."""
+_ERROR_VALUE = re.compile(r"#(?:n/?[avd]|[\w/¡¿]+[!?]|#+)|err:\d+")
+
+_GROUPING = " '’\u00a0\u202f"
+_MINUS = "-−–"
+_UNIT = (
+    r"\s(?:[°%‰$€£]|[^\W\d_])[^\s,;]{0,11}|[°%‰℃℉$€£µ][^\s,;]{0,5}"
+    r"|[kmMGh]?(?:Wh|W|V|Hz|Pa|bar)|[kmc]m|kg|mA|ms|ppm|rpm|lx|dBm?"
+    r"|\s?[(\[](?=[^)\]]*[^\d.)\]])[^\s,;()\[\]]{1,12}[)\]]"
+)
+"""After a blank or in brackets, any word. Otherwise only well-known units, because 12A and 3rd are names."""
+_NUMBER = re.compile(
+    rf"(?P<open>\()?(?P<sign>[{_MINUS}+])?(?P<money>[$€£¥])?(?(money) ?-?)"
+    rf"(?P<digits>[.,]?[0-9](?:[0-9.,{_GROUPING}]*[0-9])?\.?)"
+    rf"(?P<exponent>[eE][-+]?[0-9]+)?(?(sign)|(?P<minus>-)?)(?(open)\))(?P<unit>{_UNIT})?"
+)
+_DIGITS = [
+    (re.compile(pattern), kind)
+    for pattern, kind in (
+        (r"[01]", BIT),
+        (r"[1-9]\d\d", WHOLE | HUNDREDS),
+        (r"\d+", WHOLE),
+        (r"[1-9]\d{0,2}\.\d{3}", MAYBE_POINT),
+        (r"[1-9]\d{0,2},\d{3}", MAYBE_COMMA),
+        (r"\d*\.\d*", POINT),
+        (r"\d*,\d+", COMMA),
+        (r"[1-9]\d{0,2}(,\d\d\d?)*,\d{3}\.\d*", POINT | DECORATED),
+        (r"[1-9]\d{0,2}(\.\d{3})+,\d+", COMMA | DECORATED),
+        (r"[1-9]\d{0,2}(,\d\d\d?)+,\d{3}", WHOLE | BY_COMMAS | DECORATED),
+        (r"\d\d\d?(\.\d{3}){3}", TEXT),  # an IP address
+        (r"[1-9]\d{0,2}(\.\d{3})+", WHOLE | BY_POINTS | DECORATED),
+        (rf"[1-9]\d{{0,2}}([{_GROUPING}]\d{{3}})+", WHOLE | DECORATED),
+        (rf"[1-9]\d{{0,2}}([{_GROUPING}]\d{{3}})+\.\d+", POINT | DECORATED),
+        (rf"[1-9]\d{{0,2}}([{_GROUPING}]\d{{3}})+,\d+", COMMA | DECORATED),
+    )
+]
+_LONGEST_NUMBER = 400
+_FIRST = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """How the cells of a series become values."""
+
+    type_name: str
+    decimal: str = "."
+    """Empty if the series has both marks."""
+    has_unit: bool = False
+    """All of its numbers have the same unit, which is dropped."""
+
+
+def kinds_of(texts: pa.Array, no_value: Sequence[str], units: list[str]) -> Kinds:
+    """The kind of each string; 0 for null. `units` has the units of the column so far, and gets new ones.
+
+    A column has few shapes, such as 11.1 for both 20.5 and 19.7, so only those are looked at one by one.
+    """
+    shapes = _shapes(texts).dictionary_encode()
+    found = []
+    for shape in shapes.dictionary.to_pylist():
+        kind, unit = _kind_of(shape.strip()) if len(shape) <= _LONGEST_NUMBER else (TEXT, "")
+        if unit and unit not in units and len(units) < UNITS_MAX:
+            units.append(unit)
+        unit_bit = NO_UNIT << (units.index(unit) + 1) if unit in units else TEXT if unit else NO_UNIT
+        found.append(kind | (unit_bit if kind & NUMBERS else 0))
+    kinds: Kinds = np.array([*found, 0], np.uint64)[shapes.indices.fill_null(len(found)).to_numpy()]
+    if any(kind & BEYOND_DOUBLE for kind in found):
+        rows = np.flatnonzero(has(kinds, BEYOND_DOUBLE))
+        numbers = [int(text) for text in _plain(texts.take(rows), kinds[rows], ".").to_pylist()]
+        kinds[rows[[abs(number) <= 2**53 for number in numbers]]] ^= np.uint64(BEYOND_DOUBLE)
+        kinds[rows[[not -(2**63) <= number < 2**63 for number in numbers]]] |= np.uint64(BEYOND_INT64)
+    if no_value:
+        marks = "|".join(_pattern_of(mark.strip()) for mark in no_value)
+        kinds[mask_of(pc.match_substring_regex(texts, rf"^\s*(?:{marks})\s*$", ignore_case=True))] = MARK
+    return kinds
+
+
+def _pattern_of(mark: str) -> str:
+    """-999 stands for -999.0, too."""
+    number = re.fullmatch(r"(-?\d+)(?:[.,]0+)?", mark)
+    return rf"{number[1]}(?:[.,]0*)?" if number else re.escape(mark)
+
+
+def _shapes(texts: pa.Array) -> pa.Array:
+    """Replace digits by 1. These stay: the 0 that begins a number, and a digit that is alone or follows a letter."""
+    texts = pa.concat_arrays([texts]) if texts.offset else texts
+    valid, ends, content = texts.buffers()
+    offsets = np.frombuffer(ends, np.int32, len(texts) + 1)
+    data = np.frombuffer(content or b"", np.uint8)
+    is_digit = data - 48 < 10
+    before = np.concatenate([[np.uint8(0)], data])
+    before[offsets] = 0
+    changes = is_digit & (before[:-1] < 65) & ((data != 48) | (before[:-1] - 48 < 10))
+    changes[offsets[:-1][np.diff(offsets) == 1]] = False
+    shapes = data - (data - 49) * changes
+    return pa.Array.from_buffers(pa.string(), len(texts), [valid, ends, pa.py_buffer(shapes)])
+
+
+@lru_cache(maxsize=4096)
+def _kind_of(text: str) -> tuple[int, str]:
+    """The kind of a string, and its unit."""
+    lower = text.lower()
+    if lower in NO_VALUE or _ERROR_VALUE.fullmatch(lower):
+        return MARK, ""
+    if lower in ("true", "false"):
+        return BOOLEAN, ""
+    if re.fullmatch(r"[-+]?inf(inity)?", lower):
+        return REAL, ""
+    found = _NUMBER.fullmatch(text)
+    digits = found["digits"] if found else ""
+    kind = next((kind for pattern, kind in _DIGITS if pattern.fullmatch(digits)), TEXT)
+    if found is None or kind == TEXT:
+        return TEXT, ""
+    unit = (found["money"] or "") + (found["unit"] or "").strip()
+    if found["exponent"]:
+        kind = {MAYBE_POINT: POINT, MAYBE_COMMA: COMMA}.get(kind, kind if kind & FRACTIONS else REAL)
+    if unit or found["open"] or found["minus"] or found["sign"] not in (None, "+", "-"):
+        kind |= DECORATED
+    if re.match(r"0\d", digits) and (kind & COMMA or (kind & WHOLE and not found["sign"])):
+        kind |= ZEROS
+    if kind & BIT and text != digits:
+        kind ^= BIT | WHOLE
+    # `kinds_of` checks the value itself.
+    return kind | (BEYOND_DOUBLE if digits.isdecimal() and kind & WHOLE and len(digits) > 15 else 0), unit
+
+
+def has(kinds: Kinds, some: int) -> Mask:
+    found: Mask = (kinds & np.uint64(some)) != 0
+    return found
+
+
+def values_of(texts: pa.Array, arrow: pa.DataType, reading: Reading, no_value: Sequence[str]) -> tuple[pa.Array, Mask]:
+    """Strings as numbers or booleans with nulls for gaps, and a mask of those that are no values of the type."""
+    values, bad = None, np.zeros(len(texts), np.bool_)
+    if not no_value and reading.decimal == ".":
+        values = cast_or_none(texts, arrow)
+    if values is None:
+        kinds = kinds_of(texts, no_value, [])
+        wrong = TEXT | (0 if pa.types.is_boolean(arrow) else BOOLEAN)
+        wrong |= SHOWS_MARK.get({".": ",", ",": "."}.get(reading.decimal, ""), MAYBE_POINT | MAYBE_COMMA)
+        wrong |= 0 if pa.types.is_floating(arrow) else REAL | POINT | COMMA
+        bad = has(kinds, wrong) | (has(kinds, NUMBERS) & ~has(kinds, NO_UNIT) & (not reading.has_unit))
+        if (is_gap := bad | has(kinds, MARK)).any():
+            texts = pc.if_else(pa.array(is_gap), None, texts)
+        values, unfit = cast_each(_plain(texts, kinds, reading.decimal), arrow)
+        bad |= unfit
+    if pa.types.is_floating(arrow) and pc.any(is_nan := pc.is_nan(values)).as_py():
+        values = pc.if_else(is_nan, None, values)
+    return values, bad
+
+
+def _plain(texts: pa.Array, kinds: Kinds, decimal: str) -> pa.Array:
+    """Write numbers as Arrow reads them."""
+    found = int(np.bitwise_or.reduce(kinds))
+    texts = pc.ascii_ltrim(pc.utf8_trim_whitespace(texts), characters="+")
+    if found & DECORATED:
+        is_negative = pc.match_substring_regex(texts, rf"^\D*[{_MINUS}(]|^[^\sA-Za-z]*\d-($|\D)")
+        number = rf"(?P<number>[.,]?\d(?:[\d.,{_GROUPING}]*\d)?(?:[eE][-+]?\d+)?)"
+        digits = pc.replace_substring_regex(pc.struct_field(pc.extract_regex(texts, number), 0), f"[{_GROUPING}]", "")
+        signed = pc.binary_join_element_wise(pc.if_else(is_negative, "-", ""), digits, "")
+        texts = pc.if_else(pa.array(has(kinds, DECORATED)), signed, texts)
+    if decimal and found & (DECORATED | (MAYBE_COMMA if decimal == "." else MAYBE_POINT)):
+        texts = pc.replace_substring(texts, "," if decimal == "." else ".", "")
+    return texts if decimal == "." else pc.replace_substring(texts, ",", ".")
+
+
+def mask_of(booleans: pa.Array) -> Mask:
+    """Booleans of Arrow for numpy. Null is False."""
+    found: Mask = booleans.fill_null(False).to_numpy(zero_copy_only=False)
+    return found
+
+
+def cast_or_none(column: pa.Array, kind: pa.DataType) -> pa.Array | None:
+    """Convert values to another type; None if one of them can't be converted."""
+    if len(column) > _FIRST and cast_or_none(column.slice(0, _FIRST), kind) is None:
+        # Check a few values first. Arrow writes an error message for each bad one, which is slow for a whole column.
+        return None
+    try:
+        return column.cast(kind)
+    except (pa.ArrowInvalid, pa.ArrowNotImplementedError):
+        return None
+
+
+def cast_each(column: pa.Array, kind: pa.DataType) -> tuple[pa.Array, Mask]:
+    """Convert the values that can be converted. The others become null, and are marked in the mask.
+
+    It divides the column in halves until each part is good, or is one bad value. Arrow converts good parts at once.
+    """
+    values = cast_or_none(column, kind)
+    if values is not None or len(column) <= 1 or column.null_count == len(column):
+        is_bad = mask_of(column.is_valid()) if values is None else np.zeros(len(column), np.bool_)
+        return pa.nulls(len(column), kind) if values is None else values, is_bad
+    halves = [cast_each(half, kind) for half in (column[: len(column) // 2], column[len(column) // 2 :])]
+    return pa.concat_arrays([values for values, _ in halves]), np.concatenate([bad for _, bad in halves])

@@ -1,0 +1,114 @@
+"""Finds the columns that name the device of each row, and those that are no data.
+
+A column of names looks like any other column of strings. So the first rows only propose candidates, and the importer
+tries them on the whole file.
+"""
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.import_export.importer.cells.times import as_texts
+from iotdb_cluster.apps.import_export.importer.columns import WHOLE, is_series_heading
+from iotdb_cluster.apps.import_export.importer.layout import Layout
+from iotdb_cluster.apps.import_export.importer.sources.table import SAMPLE_ROWS
+
+_NAME_WORD = re.compile(
+    r"(?:tag|var|variable|entity|sensor|series|metric|signal|(?:data)?point|item|channel|topic|field|parameter|device"
+    r"|measurement|messstelle)?[ _]?(?:name|id|path)?",
+    re.IGNORECASE,
+)
+_VALUE_WORD = re.compile(r"(?:var|tag|mess|_)?(?:value|val|wert|valeur|valor|state|reading|payload)", re.IGNORECASE)
+_ROW_NUMBERS = re.compile(r"#?|Unnamed: 0|__index_level_\d+__")
+_FLUX_EXTRAS = ("result", "table", "_start", "_stop")
+_CANDIDATES_MAX = 3
+
+
+class Candidate(NamedTuple):
+    names: tuple[str, ...]
+    is_likely: bool = False
+    """The headings are those of a table of tag, time and value."""
+    is_safe: bool = False
+    """They have names that repeat, so they may be taken without asking."""
+
+
+def find_devices(layout: Layout, sample: Sequence[pa.Array], has_choice: bool) -> list[Candidate]:
+    """Fill in the columns that are certain, and return candidates for more."""
+    given = [*layout.time_columns, *(layout.device_columns or ()), *layout.skip_columns, layout.series_column]
+    taken = {
+        layout.place_of(name, "--skip-column" if name in layout.skip_columns else "--device-column")
+        for name in given
+        if name
+    }
+    free = {layout.name_of(place): place for place in range(len(layout.headings)) if place not in taken}
+    extras = [
+        name for name, place in free.items() if sample and _counts_rows(layout.headings[place], place, sample[place])
+    ]
+    is_flux = {"_measurement", "_time"} <= set(layout.headings)
+    extras += [name for name in _FLUX_EXTRAS if is_flux and name in free]
+    layout.skip_columns = [*layout.skip_columns, *extras]
+    free = {name: place for name, place in free.items() if name not in extras and layout.headings[place]}
+    if not has_choice:
+        return []
+    layout.device_columns = []
+    if is_flux and {"_measurement", "_field", "_value"} <= free.keys():
+        tags = sorted(free.keys() - {"_measurement", "_field", "_value"})
+        layout.device_columns, layout.series_column = ["_measurement", *tags], "_field"
+        return []
+    if is_flux and "_measurement" in free:
+        layout.device_columns = ["_measurement"]
+    elif list(layout.headings[:3]) == ["name", "tags", "time"] and {"name", "tags"} <= free.keys():
+        layout.device_columns = ["name", "tags"]
+    free = {name: place for name, place in free.items() if name not in layout.device_columns}
+    return _candidates(
+        layout,
+        {name: sample[at] for name, at in free.items() if not is_series_heading(name)} if sample else {},
+        len(free),
+    )
+
+
+def _candidates(layout: Layout, columns: dict[str, pa.Array], free_count: int) -> list[Candidate]:
+    has_value_word = any(map(_VALUE_WORD.fullmatch, columns))
+    found = []
+    for name, column in columns.items():
+        is_plain = pa.types.is_string(column.type) or pa.types.is_integer(column.type)
+        if free_count < 2 or not is_plain or _VALUE_WORD.fullmatch(name) or 2 * column.null_count >= len(column):
+            continue
+        distinct = column.drop_null().unique()
+        texts = as_texts([distinct[:50]]).to_pylist()
+        is_paths = all(text.startswith(WHOLE) for text in texts)
+        if is_paths and not layout.prefix:
+            layout.device_columns = [name]
+            return []
+        is_names = not is_paths and 2 * sum(
+            bool(re.match(r"\s*(?:[-+.]?\d[^a-zA-Z]*|true|false)$", text, re.IGNORECASE)) for text in texts
+        ) < len(texts)
+        is_likely = is_names and has_value_word and _NAME_WORD.fullmatch(name) is not None
+        # A file that is sorted by name may show only one in its first rows.
+        may_vary = len(distinct) > 1 or len(column) == SAMPLE_ROWS or is_likely
+        is_ids = all(text.strip().isdecimal() for text in texts)
+        if may_vary and (
+            is_names or is_paths or (is_ids and (2 * len(distinct) <= len(column) or _NAME_WORD.fullmatch(name)))
+        ):
+            is_short = pc.max(pc.utf8_length(as_texts([distinct]))).as_py() <= 100
+            is_repeated = 2 * len(distinct) <= len(column) or len(column) == SAMPLE_ROWS
+            found.append(Candidate((name,), is_likely, is_names and is_short and is_repeated))
+    found.sort(key=lambda each: (not each.is_likely, not each.is_safe, not _NAME_WORD.fullmatch(each.names[0])))
+    safe = [each.names[0] for each in found if each.is_safe][:_CANDIDATES_MAX]
+    joined = [
+        tuple(name for name in columns if name in safe[:count])
+        for count in range(2, min(len(safe), free_count - 1) + 1)
+    ]
+    return [*found[:_CANDIDATES_MAX], *(Candidate(names, is_safe=True) for names in joined)]
+
+
+def _counts_rows(heading: str, place: int, column: pa.Array) -> bool:
+    """True for the index of a DataFrame or the row number of a logger."""
+    is_index = _ROW_NUMBERS.fullmatch(heading) and (place == 0 or len(heading) > 1)
+    if not is_index or not (pa.types.is_string(column.type) or pa.types.is_integer(column.type)):
+        return False
+    numbers = [int(text) for text in as_texts([column]).to_pylist() if re.fullmatch(r" *[0-9]{1,15}", text)]
+    return 2 * len(numbers) > len(column) and (heading != "#" or len(numbers) < 2 or numbers[1] == numbers[0] + 1)

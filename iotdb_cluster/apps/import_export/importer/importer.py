@@ -1,0 +1,259 @@
+"""The first step of an import: read all files, find their layouts, and refuse what is in doubt. Nothing is written."""
+
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from itertools import starmap
+from pathlib import Path
+
+from iotdb_cluster.apps.import_export.importer.device_columns import Candidate, find_devices
+from iotdb_cluster.apps.import_export.importer.layout import ImportOptions, Layout, printable
+from iotdb_cluster.apps.import_export.importer.line_file import LineFile
+from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Repeats
+from iotdb_cluster.apps.import_export.importer.plausibility import check_repeats, check_times
+from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows, all_rows
+from iotdb_cluster.apps.import_export.importer.series_types import SeriesTypes
+from iotdb_cluster.apps.import_export.importer.sources.containers import UNPACKED_MAX_BYTES, Spool, inputs_of
+from iotdb_cluster.apps.import_export.importer.sources.open_table import open_table
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Table, UnreadableRow, ignore_row, sample_of
+from iotdb_cluster.apps.import_export.importer.stray_words import check_words
+from iotdb_cluster.apps.import_export.importer.summary import note_on_repeats, summarise
+from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.time_formats import find_times, is_descending
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError, ValueRefused
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.time_zones import normalised
+
+_REPEATS_LEFT_MAX = 0.05
+"""Columns keep rows apart if, with them as the device, at most this share of the overwritten rows remains."""
+_MANY_REPEATS = 0.2
+"""If this share of all rows would be overwritten, the file has several devices rather than some corrections."""
+_NARROW_COLUMNS_MAX = 3
+"""A narrow file has one column of values, and perhaps a quality and a unit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """How far a pass over the files is. `done` and `total` have the same unit; `total` is 0 if it is unknown.
+
+    `rows` and `points` are 0 until the import writes.
+    """
+
+    done: int
+    total: int
+    rows: int = 0
+    points: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """One way to read all files, and what would come of it."""
+
+    surveys: Sequence[Survey]
+    types: SeriesTypes
+    overlaps: Overlaps
+    repeats: Repeats
+
+    @property
+    def rows(self) -> int:
+        return sum(each.rows for each in self.surveys)
+
+    @property
+    def turns(self) -> int:
+        """How often the time of a device steps against the order of its file."""
+        return sum(each.turns for each in self.surveys)
+
+    @property
+    def has_several_devices(self) -> bool:
+        return len({key for each in self.surveys for key in each.reader.keys}) > 1
+
+
+@dataclass(frozen=True, slots=True)
+class _File:
+    table: Table
+    layout: Layout
+    is_descending: bool
+    """The newest row comes first."""
+
+
+@dataclass(slots=True)
+class ImportJob:
+    """Files that are ready for `loader.load`, unless there is a refusal."""
+
+    directory: Path
+    layouts: list[Layout] = field(default_factory=list)
+    """One for each file. After a refusal, they have what was found until then."""
+    plan: Plan | None = None
+    """For all files but those of line protocol."""
+    line_files: list[LineFile] = field(default_factory=list)
+    repeated_in_lines: int = 0
+    """The number of their points that a later one replaces."""
+    refusal: RequestError | None = None
+    """Its message has the cause, and the option that solves it."""
+
+
+@contextmanager
+def open_import(
+    sources: Mapping[str, Path],
+    options: ImportOptions,
+    zone: str,
+    session: Session | None,
+    *,
+    skip_bad: bool = False,
+    on_progress: Callable[[Progress], None] = lambda at: None,
+    unpacked_max_bytes: int = UNPACKED_MAX_BYTES,
+) -> Iterator[ImportJob]:
+    """Check files, given by the names that messages use. Temporary files last until the context ends.
+
+    `zone` is for local times, unless the options or the file name one. Without a `session`, no series exists and times
+    are milliseconds. With `skip_bad`, rows that cannot be read are left out instead of refused.
+    """
+    with tempfile.TemporaryDirectory(prefix="iotdb-import-") as directory:
+        job = ImportJob(Path(directory))
+        spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
+        planner = _Planner(job, session, on_progress, skip_bad=skip_bad)
+        try:
+            for name, path in sources.items():
+                for source in inputs_of(name, path, spool, options.member):
+                    layout = Layout.of(source.name, options)
+                    job.layouts.append(layout)
+                    planner.add(open_table(source, layout, spool), layout, zone)
+            planner.finish(options)
+        except (ValueRefused, PathIllegal, MalformedInput) as error:
+            error.message = printable(error.message)
+            job.refusal = error
+        yield job
+
+
+class _Planner:
+    """Surveys the files, with other columns of devices if their rows would overwrite each other."""
+
+    def __init__(
+        self, job: ImportJob, session: Session | None, on_progress: Callable[[Progress], None], *, skip_bad: bool
+    ) -> None:
+        self._job = job
+        self._session = session
+        self._precision = session.precision if session else Precision.MS
+        self._on_progress = on_progress
+        self._on_bad = ignore_row if skip_bad else None
+        self._files: list[_File] = []
+        self._candidates: dict[tuple[str, ...], Candidate] = {}
+
+    def add(self, table: Table | Path, layout: Layout, zone: str) -> None:
+        """Find what the first rows of a file show. A path is line protocol."""
+        if isinstance(table, Path):
+            layout.time_zone = normalised(layout.time_zone or zone)
+            self._job.line_files.append(LineFile(table, layout, self._precision))
+            return
+        sample = sample_of(table)
+        find_times(layout, table, sample, zone)
+        has_choice = layout.device_columns is None and not layout.series_column
+        for each in find_devices(layout, sample, has_choice):
+            self._candidates.setdefault(each.names, each)
+        self._files.append(_File(table, layout, is_descending(layout, sample)))
+
+    def finish(self, options: ImportOptions) -> None:
+        """Set the plan of the job, and complete its layouts. Raises `ValueRefused` if the plan is in doubt."""
+        self._check_lines()
+        plan, suggestion = self._best_plan()
+        self._show(plan)
+        if plan.types.needs_check:
+            # This pass converts the values. Rows that it sets aside no longer decide the types of other series.
+            plan = self._plan([each.reader for each in plan.surveys])
+            self._show(plan)
+        for survey in plan.surveys:
+            check_times(survey, options)
+        check_words(plan.surveys, plan.types.existing)
+        if not options.keep_last:
+            check_repeats(plan.surveys, plan.repeats, suggestion)
+        if plan.repeats.points:
+            self._job.layouts[len(plan.surveys) - 1].notes.append(note_on_repeats(plan.surveys[-1], plan.repeats))
+        self._job.plan = plan
+
+    def _check_lines(self) -> None:
+        overlaps, files = Overlaps(), self._job.line_files
+        for file in files:
+            file.survey(overlaps, lambda *at: self._on_progress(Progress(*at)), skip_bad=self._on_bad is not None)
+        points = (each for file in files for each in file.points(overlaps))
+        self._job.repeated_in_lines = overlaps.count(points, self._job.directory).points
+
+    def _best_plan(self) -> tuple[Plan, Sequence[str]]:
+        """The plan, and columns that would keep its rows apart but are not certain enough to be taken."""
+        likely = next((each.names for each in self._candidates.values() if each.is_likely), ())
+        plan = self._first_plan(likely)
+        suggestion: Sequence[str] = ()
+        for candidate in self._candidates.values():
+            is_worth_trying = plan.repeats.rows > 0 or (plan.turns > 0 and candidate.is_safe)
+            if candidate.names == likely or not is_worth_trying:
+                continue
+            try:
+                other = self._plan(self._readers(candidate.names))
+            except UnreadableRow:
+                continue  # Some row has no name in these columns, so they are not the device.
+            if not _keeps_rows_apart(other, plan):
+                continue
+            if candidate.is_safe and _is_clearly_better(other, plan):
+                return other, ()
+            if plan.repeats.rows and not suggestion:
+                suggestion = candidate.names
+        return plan, suggestion
+
+    def _first_plan(self, likely: Sequence[str]) -> Plan:
+        """The plan with the columns whose headings suggest a device, unless they name only one."""
+        plan = self._plan(self._readers(likely))
+        if not likely or plan.has_several_devices:
+            return plan
+        self._files[0].layout.notes.append(f"if '{likely[0]}' names the device, pass --device-column '{likely[0]}'")
+        return self._plan(self._readers(()))
+
+    def _readers(self, devices: Sequence[str]) -> list[Reader]:
+        """A reader for each file, with these further columns as the device."""
+        readers = []
+        for file in self._files:
+            layout = file.layout
+            more = [name for name in devices if name in layout.headings and name not in layout.time_columns]
+            tried = replace(layout, device_columns=[*(layout.device_columns or ()), *more])
+            readers.append(Reader(file.table, tried, self._precision, is_descending=file.is_descending))
+        return readers
+
+    def _plan(self, readers: Sequence[Reader]) -> Plan:
+        overlaps = Overlaps()
+        surveys = {each: Survey(each) for each in readers}
+        for reader, rows in self._all_rows(readers, self._on_bad):
+            surveys[reader].take(rows)
+            overlaps.take(reader, rows)
+        # A repeated hour may reach over several batches. Only now is it certain which rows belong to its second half.
+        corrected = [each for each in readers if each.times.hours.settle()]
+        if corrected:
+            return self._plan(readers)
+        types = SeriesTypes(list(surveys.values()), self._session)
+        repeats = overlaps.count(starmap(overlaps.points_of, self._all_rows(readers, ignore_row)), self._job.directory)
+        return Plan(list(surveys.values()), types, overlaps, repeats)
+
+    def _all_rows(self, readers: Sequence[Reader], on_bad: BadRow | None) -> Iterator[tuple[Reader, Rows]]:
+        for reader, rows, done, total in all_rows(readers, on_bad):
+            yield reader, rows
+            self._on_progress(Progress(done, total))
+
+    def _show(self, plan: Plan) -> None:
+        """Complete the layouts. Raises `ValueRefused` if there is a problem with the types."""
+        self._job.layouts[:] = [*map(summarise, plan.surveys), *(each.layout for each in self._job.line_files)]
+        if plan.types.problems:
+            raise ValueRefused(plan.types.problems[0])
+
+
+def _keeps_rows_apart(with_devices: Plan, plan: Plan) -> bool:
+    """True if further device columns lose no row, and save nearly all that `plan` would overwrite."""
+    return with_devices.rows >= plan.rows and with_devices.repeats.rows <= _REPEATS_LEFT_MAX * plan.repeats.rows
+
+
+def _is_clearly_better(with_devices: Plan, plan: Plan) -> bool:
+    """True if further device columns that keep the rows apart may be taken without asking."""
+    if plan.repeats.rows >= _MANY_REPEATS * plan.rows:
+        return True
+    # In a file that is sorted by name, the time turns back only where the next name begins.
+    surveys = with_devices.surveys
+    is_sorted_by_name = plan.turns > 0 and all(not each.turns and each.key_changes <= plan.turns for each in surveys)
+    return is_sorted_by_name and all(len(each.columns) <= _NARROW_COLUMNS_MAX for each in surveys)

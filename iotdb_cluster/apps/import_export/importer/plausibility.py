@@ -1,0 +1,144 @@
+"""Refuses an import whose times or repeated rows suggest that the file is misunderstood."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta, tzinfo
+
+import numpy as np
+
+from iotdb_cluster.apps.import_export.importer.cells.times import UNITS
+from iotdb_cluster.apps.import_export.importer.columns import WHOLE
+from iotdb_cluster.apps.import_export.importer.layout import TOOL, ImportOptions, shown
+from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
+from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
+from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, YEAR_S, advice_on_start
+from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.time_zones import zone_of
+from iotdb_cluster.types.wording import plural
+
+_NUMBER_YEARS, _DATE_YEARS = range(1850, 2100), range(1700, 2200)
+"""The plausible years of numbers since 1970, and of written dates."""
+_COUNTER_YEARS = range(1969, 1973)
+"""Row numbers and seconds since a start give these years."""
+_EXAMPLE_MAX_MS = 20_000
+"""Larger numbers may be the days of a spreadsheet."""
+_EXAMPLE_ROWS_MAX = 10_000
+_UNIT_NAMES = {Precision.MS: "millisecond", Precision.US: "microsecond"}
+_ZONES_WITH_SUMMER_TIME = ("Europe/Berlin", "Europe/London", "Europe/Athens", "America/New_York", "Australia/Sydney")
+"""One zone for each common rule of setting the clocks back."""
+
+
+def check_times(survey: Survey, options: ImportOptions) -> None:
+    """Raise `ValueRefused` if a guessed format gives implausible times."""
+    reader, layout = survey.reader, survey.reader.layout
+    # Files with whole paths come from a database like this one, where any number is a time.
+    has_paths = not layout.prefix or layout.form == TOOL or any(each.startswith(WHOLE) for each in layout.headings)
+    # So do 1, 2, 3 under the heading "time", as in IoTDB's examples. Seconds since a start would begin with 0.
+    is_named = bool(options.time_columns) or layout.time_columns[0].lower() in TIME_NAMES
+    is_example = is_named and 0 < survey.first <= survey.last < _EXAMPLE_MAX_MS * reader.precision.per_ms
+    if options.time_format or options.start_time or has_paths or is_example or not survey.rows:
+        return
+    for time in (survey.first, survey.last):
+        year = 1970 + time // (reader.precision.per_second * YEAR_S)
+        if reader.times.has_numbers and (year in _COUNTER_YEARS or year not in _NUMBER_YEARS):
+            remedy = (
+                f"For numbers, pass --time-format {', '.join(UNITS)} (since 1970) or excel. {advice_on_start(layout)}"
+            )
+        elif year not in _DATE_YEARS:
+            remedy = f"If that is right, pass --time-format {layout.time_format or 'ymd'}"
+        else:
+            continue
+        raise ValueRefused(
+            f"{layout.file}, column '{shown(' '.join(layout.time_columns))}': gives the implausible time "
+            f"{reader.time_text(time)}. {remedy}; --time-column chooses another column"
+        )
+
+
+def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Sequence[str]) -> None:
+    """Raise `ValueRefused` if rows overwrite each other with other values, however few they are.
+
+    `suggestion` has the columns that would keep them apart.
+    """
+    if not repeats.rows:
+        return
+    reader, rows = surveys[0].reader, sum(each.rows for each in surveys)
+    time_s = repeats.time // reader.precision.per_second
+    winter, zone = _offset_before_gap(time_s, surveys[0]), _zone_that_repeats(time_s, surveys[0])
+    if winter:
+        remedy = f"The clocks skip an hour there. If the logger has no summer time, pass --time-zone={winter}"
+    elif suggestion:
+        remedy = "To keep them apart, pass " + " ".join(f"--device-column '{shown(name)}'" for name in suggestion)
+    elif finer := _unit_that_keeps_apart(surveys, repeats):
+        remedy = (
+            f"Their times differ only below the {_UNIT_NAMES[reader.precision]}, which is the unit of this cluster. "
+            f"To keep them all, import the file into a new cluster with the setting timestamp_precision: {finer.value}"
+        )
+    elif zone:
+        remedy = f"Some clocks repeat an hour there. Pass the zone of the logger, such as --time-zone={zone}"
+    else:
+        remedy = (
+            "If a column names the device, pass --device-column; if one has the rest of the time, pass --time-column "
+            f"for each part{'; import files of different devices one by one' if len(surveys) > 1 else ''}"
+        )
+    raise ValueRefused(
+        f"{reader.layout.file}{' and others' if len(surveys) > 1 else ''}: {min(repeats.rows, rows):,} of {rows:,} "
+        f"{plural(rows, 'row')} would be overwritten, such as {example_of(repeats, surveys[0])}. {remedy}. "
+        "--keep-last stores the last value of each time. Nothing was written"
+    )
+
+
+def example_of(repeats: Repeats, survey: Survey) -> str:
+    """A point that is overwritten."""
+    return f"{path_text(repeats.series)} at {survey.reader.time_text(repeats.time)}"
+
+
+def _unit_that_keeps_apart(surveys: Sequence[Survey], repeats: Repeats) -> Precision | None:
+    """The coarsest unit in which the rows of the example have different times, if there is one."""
+    times_ns: list[int] = []
+    for reader in (survey.reader for survey in surveys):
+        own_keys = [
+            place
+            for place, key in enumerate(reader.keys)
+            if any(column.series_of(key) == repeats.series for column in reader.columns.measured)
+        ]
+        finest = time_reader(reader.layout, UTC, Precision.NS)
+        for rows in reader.rows(ignore_row):
+            places = rows.places[(rows.times == repeats.time) & np.isin(rows.keys, own_keys)]
+            if len(places):
+                cells = [each.take(places) for each in time_cells(reader.layout, rows.batch.columns)]
+                times, bad = finest.read_columns(cells)
+                times_ns += times[~bad].tolist()
+            if len(times_ns) > _EXAMPLE_ROWS_MAX:
+                break
+    # Only the part below the cluster's unit counts: two spellings of one time may have been read in different zones.
+    per_second = surveys[0].reader.precision.per_second
+    rests = [time % (10**9 // per_second) for time in times_ns]
+    finer = (unit for unit in (Precision.US, Precision.NS) if unit.per_second > per_second)
+    return next((unit for unit in finer if 1 < len(rests) == len(set(map(unit.from_ns, rests)))), None)
+
+
+def _offset_before_gap(time_s: int, survey: Survey) -> str:
+    """The offset of winter time, if the clocks were set forward in the hour before; otherwise empty."""
+    if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
+        return ""
+    moment = datetime.fromtimestamp(time_s, UTC)
+    before, after = ((moment - timedelta(hours=hours)).astimezone(survey.reader.times.zone) for hours in (1, 0))
+    return before.isoformat()[-6:] if (before.utcoffset() or timedelta()) < (after.utcoffset() or timedelta()) else ""
+
+
+def _zone_that_repeats(time_s: int, survey: Survey) -> str:
+    """A zone in which this local time exists twice, if it does not in the zone of the import; otherwise empty."""
+    if not survey.reader.times.is_local or not 0 < time_s < 200 * YEAR_S:
+        return ""
+    local = datetime.fromtimestamp(time_s, survey.reader.times.zone)
+
+    def exists_twice(zone: tzinfo) -> bool:
+        first, second = (local.replace(tzinfo=zone, fold=fold).timestamp() for fold in (0, 1))
+        return first < second
+
+    if exists_twice(survey.reader.times.zone):
+        return ""
+    return next((name for name in _ZONES_WITH_SUMMER_TIME if exists_twice(zone_of(name))), "")

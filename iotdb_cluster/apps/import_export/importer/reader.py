@@ -1,0 +1,255 @@
+"""Reads the rows of a table as its layout says: their times, their devices, and their values."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.import_export.binary_columns import from_digits
+from iotdb_cluster.apps.import_export.guard import unguarded
+from iotdb_cluster.apps.import_export.importer.cells.times import TimeReader, as_texts, not_a_time
+from iotdb_cluster.apps.import_export.importer.cells.values import (
+    MARK,
+    Reading,
+    cast_each,
+    kinds_of,
+    mask_of,
+    values_of,
+)
+from iotdb_cluster.apps.import_export.importer.columns import Columns, Key, ValueColumn
+from iotdb_cluster.apps.import_export.importer.layout import IOTDB, STORED_AS, TOOL, Layout, shown
+from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
+from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
+from iotdb_cluster.apps.import_export.tool_form import unquoted
+from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.errors import PathIllegal, ValueRefused
+from iotdb_cluster.storage.columns.arrow_arrays import ARROW
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import DECIMALS, Times
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.time_zones import zone_of
+
+_BETWEEN_NAMES = "\x1f"
+
+
+@dataclass(frozen=True, slots=True)
+class Values:
+    """The values of one type in a column. Rows of series with another type are null."""
+
+    column: ValueColumn
+    type_name: str
+    array: pa.Array
+
+
+@dataclass(frozen=True, slots=True)
+class Rows:
+    """The good rows of a batch."""
+
+    batch: Batch
+    places: NDArray[np.intp]
+    """The position of each row in the batch."""
+    times: Times
+    keys: NDArray[np.intp]
+    """For each row, a position in `Reader.keys`."""
+    values: Sequence[Values]
+
+    def cells(self, column: ValueColumn) -> pa.Array:
+        """A column as the file has it."""
+        cells = self.batch.columns[column.place]
+        return cells if len(cells) == len(self.places) else cells.take(self.places)
+
+    def take(self, rows: NDArray[np.intp]) -> "Rows":
+        values = [replace(each, array=each.array.take(rows)) for each in self.values]
+        return Rows(self.batch, self.places[rows], self.times[rows], self.keys[rows], values)
+
+
+@dataclass(frozen=True, slots=True)
+class Readings:
+    distinct: Sequence[Reading | None]
+    """None is for series without values."""
+    of_key: NDArray[np.intp]
+    """For each key, a position in `distinct`."""
+    remedies: dict[int, str]
+    """By key: what to do about a value that does not fit."""
+
+
+class Reader:
+    """Reads a table any number of times. Its rows have no values until `readings` is set."""
+
+    def __init__(self, table: Table, layout: Layout, precision: Precision, *, is_descending: bool) -> None:
+        self.table = table
+        self.layout = layout
+        self.precision = precision
+        self.columns = Columns.of(layout, table)
+        self.keys: list[Key] = [] if self.columns.devices or self.columns.series else [Key()]
+        self.readings: dict[ValueColumn, Readings] = {}
+        self.times = time_reader(layout, zone_of(layout.time_zone), precision, is_descending=is_descending)
+        self.fillers = 0
+        """The number of comments and repeated headings in the last pass."""
+        self._key_places: dict[Key, int] = {}
+        self._named: dict[str, int | str] = {}
+        """By the cells that name a device: the position of its key, or why there is none."""
+
+    def time_text(self, time: int) -> str:
+        return time_text(time, self.times.zone, self.precision)
+
+    def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
+        """All rows in file order. One that cannot be read goes to `on_bad`, or raises `UnreadableRow`."""
+        self.times.rewind()
+        self.fillers = 0
+
+        def report(number: int, cells: Sequence[str], reason: str) -> None:
+            if self.table.is_filler(cells):
+                self.fillers += any(cell.strip() for cell in cells)
+            elif on_bad is not None:
+                on_bad(number, cells, reason)
+            else:
+                where = f"{self.layout.file}, {self.table.unit} {number}{',' if reason.startswith('column') else ':'}"
+                raise UnreadableRow(f"{where} {reason}")
+
+        for batch in self.table.batches(report):
+            faults: dict[int, str] = {}
+            keys = self._keys(batch, faults)
+            times = self._times(batch, keys, faults)
+            for place in self.columns.unnamed:
+                cells = batch.columns[place]
+                filled = (
+                    pc.not_equal(pc.utf8_trim_whitespace(cells), "") if cells.type == pa.string() else cells.is_valid()
+                )
+                advice = f"column {place + 1} has a value but no name; pass --names or {self.layout.skipping(place)}"
+                faults = dict.fromkeys(np.flatnonzero(mask_of(filled)).tolist(), advice) | faults
+            values = [each for column in self.readings for each in self._values(column, batch, keys, faults)]
+            for row in sorted(faults):
+                report(*batch.record(row), faults[row])
+            rows = Rows(batch, np.arange(len(times)), times, keys, values)
+            if len(faults) < len(times):
+                yield rows.take(np.delete(rows.places, list(faults))) if faults else rows
+
+    def _keys(self, batch: Batch, faults: dict[int, str]) -> NDArray[np.intp]:
+        """The key of each row; -1 for a row that has none."""
+        places = (*self.columns.devices, *self.columns.series)
+        if not places:
+            return np.zeros(len(batch.columns[0]), np.intp)
+        cells = [
+            pc.utf8_trim_whitespace(cast_each(batch.columns[place], pa.string())[0]).fill_null("") for place in places
+        ]
+        names = pc.binary_join_element_wise(
+            *map(unguarded, cells) if self.layout.guard else cells, _BETWEEN_NAMES
+        ).dictionary_encode()
+        found = [self._key_named(name) for name in names.dictionary.to_pylist()]
+        codes = names.indices.to_numpy()
+        keys: NDArray[np.intp] = np.array([-1 if isinstance(each, str) else each for each in found], np.intp)[codes]
+        faults.update({row: str(found[codes[row]]) for row in np.flatnonzero(keys < 0).tolist()})
+        return keys
+
+    def _key_named(self, name: str) -> int | str:
+        if name not in self._named:
+            try:
+                key = self.columns.key_of(name.split(_BETWEEN_NAMES))
+            except PathIllegal as error:
+                return error.message
+            if self.readings:
+                raise ValueRefused(f"{self.layout.file}: has changed during the import")
+            if key not in self._key_places:
+                self._key_places[key] = len(self.keys)
+                self.keys.append(key)
+            self._named[name] = self._key_places[key]
+        return self._named[name]
+
+    def _times(self, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]) -> Times:
+        columns = time_cells(self.layout, batch.columns)
+        times, bad = self.times.read_columns(columns, pa.array(keys))
+        if len(columns) > 1:
+            # A date alone would be midnight.
+            bad |= mask_of(columns[1].is_null())
+        rows = np.flatnonzero(bad)
+        heading = shown(" ".join(self.layout.time_columns))
+        problem = self._problem_of_time()
+        for row, text in zip(rows.tolist(), as_texts([each.take(rows) for each in columns]).to_pylist(), strict=True):
+            fault = f"column '{heading}': '{shown(text.strip())}' {problem}"
+            faults[row] = fault if text.strip() and all(each[row].is_valid for each in columns) else "it has no time"
+        return times
+
+    def _problem_of_time(self) -> str:
+        if self.layout.has_only_clock:
+            return "is not a time of day"
+        if self.layout.start_time:
+            return f"is not a number of {self.layout.time_format} (see --time-format)"
+        return f"{not_a_time(self.precision)} (see --time-format)"
+
+    def _values(
+        self, column: ValueColumn, batch: Batch, keys: NDArray[np.intp], faults: dict[int, str]
+    ) -> Iterator[Values]:
+        readings = self.readings[column]
+        for place, reading in enumerate(readings.distinct):
+            if reading is None:
+                continue
+            cells = batch.columns[column.place]
+            if len(readings.distinct) > 1:
+                cells = pc.if_else(pa.array(readings.of_key[keys] == place), cells, None)
+            array, bad = self._converted(cells, reading)
+            for row in np.flatnonzero(bad).tolist():
+                if row not in faults:
+                    problem = f"'{shown(_cell_text(cells, row))}' is not of type {reading.type_name}"
+                    faults[row] = f"column '{shown(column.heading)}': {problem}{readings.remedies.get(keys[row], '')}"
+            if array.null_count < len(array):
+                yield Values(column, reading.type_name, array)
+
+    def _converted(self, cells: pa.Array, reading: Reading) -> tuple[pa.Array, Mask]:
+        stored, no_value = STORED_AS[reading.type_name], self.layout.no_value
+        if pa.types.is_binary(cells.type) and stored is DataType.TEXT:
+            # Bytes need not be UTF-8, so they are not converted to strings.
+            return cast_each(cells, cells.type)
+        if stored is DataType.INT64 and (
+            pa.types.is_timestamp(cells.type) or (reading.type_name == "TIMESTAMP" and cells.type == pa.string())
+        ):
+            times, bad = TimeReader(self.times.zone, self.precision.value, self.precision).read_columns([cells])
+            is_gap = kinds_of(cells, no_value, []) <= MARK if cells.type == pa.string() else bad
+            return pa.array(times, mask=bad | is_gap), bad & ~is_gap
+        if stored is DataType.INT32 and (reading.type_name == "DATE" or pa.types.is_date(cells.type)):
+            cells = pc.replace_substring_regex(cast_each(cells, pa.string())[0], r"^(\d{4})-(\d\d)-(\d\d)$", r"\1\2\3")
+        if reading.type_name == "DATE":
+            numbers, bad = values_of(cells, ARROW[stored], reading, no_value)
+            return numbers, bad | _are_no_dates(numbers)
+        if cells.type != pa.string():
+            return cast_each(cells, ARROW[stored])
+        if stored is not DataType.TEXT:
+            values, bad = values_of(cells, ARROW[stored], reading, no_value)
+            if self.layout.form == IOTDB and stored in DECIMALS and NAN.lower() not in map(str.lower, no_value):
+                # IoTDB's tool leaves the cell of a gap empty, so this is a stored value.
+                values = pc.if_else(pc.equal(cells, NAN), pa.scalar(np.nan, values.type), values)
+            return values, bad
+        if reading.type_name == "BLOB":
+            return from_digits(cells)
+        cells = unquoted(cells) if self.layout.form == TOOL else unguarded(cells) if self.layout.guard else cells
+        return cells, np.zeros(len(cells), np.bool_)
+
+
+def _are_no_dates(numbers: pa.Array) -> Mask:
+    """A DATE is a number such as 20240229. A spreadsheet's 45351 is none, and neither is 20240230."""
+    years, rest = np.divmod(numbers.fill_null(19700101).to_numpy().astype(np.int64), 10_000)
+    months, days = np.divmod(rest, 100)
+    month = ((years - 1970) * 12 + months - 1).astype("datetime64[M]")
+    length = ((month + 1).astype("datetime64[D]") - month.astype("datetime64[D]")).astype(np.int64)
+    wrong: Mask = (years < 1) | (years > 9999) | (months < 1) | (months > 12) | (days < 1) | (days > length)
+    return wrong
+
+
+def _cell_text(cells: pa.Array, row: int) -> str:
+    """A cell for a message. Arrow writes dates itself, because those of Python end with the year 9999."""
+    cell = cells[row : row + 1]
+    return str((cell.cast(pa.string()) if pa.types.is_temporal(cell.type) else cell)[0])
+
+
+def all_rows(readers: Sequence[Reader], on_bad: BadRow | None) -> Iterator[tuple[Reader, Rows, int, int]]:
+    """The rows of several files, each with how much is read then and how much there is."""
+    total, before = sum(each.table.size for each in readers), 0
+    for reader in readers:
+        for rows in reader.rows(on_bad):
+            yield reader, rows, before + rows.batch.done, total
+        before += reader.table.size

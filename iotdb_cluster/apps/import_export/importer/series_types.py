@@ -1,0 +1,214 @@
+"""Chooses the type and the decimal mark of each series from the surveys of all files."""
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+
+import numpy as np
+
+from iotdb_cluster.apps.import_export.importer.cells import values as kind
+from iotdb_cluster.apps.import_export.importer.cells.values import SHOWS_MARK, Reading
+from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
+from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, TOOL, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.reader import Readings
+from iotdb_cluster.apps.import_export.importer.survey import ColumnSurvey, Survey
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.storage.columns.values import DECIMALS
+from iotdb_cluster.types.paths import name_of, path_above, split_series
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import can_widen
+
+_WIDTH = ("BOOLEAN", "INT32", "DATE", "FLOAT", "DOUBLE", "INT64", "TIMESTAMP", "TEXT", "STRING", "BLOB")
+"""If files differ, the later type is tried. A value that does not fit is refused."""
+_USUAL_DECIMAL = {",": ".", ";": ","}
+"""The decimal mark that comes with a separator."""
+_OTHER = {".": ",", ",": "."}
+_MAYBE = {".": kind.MAYBE_POINT, ",": kind.MAYBE_COMMA}
+_DEVICES_ASKED_MAX = 20
+
+
+class SeriesTypes:
+    """Sets the readings of all readers: the given type, or that of the existing series, or the detected one."""
+
+    def __init__(self, surveys: Sequence[Survey], session: Session | None) -> None:
+        self.problems: list[str] = []
+        """Reasons to refuse the import."""
+        self.needs_check = False
+        """Only reading shows whether all values fit their types."""
+        self._detected: dict[str, str] = {}
+        for survey in surveys:
+            for column in survey.columns:
+                for key, name in enumerate(_detected_types(survey, column)):
+                    if name:
+                        series = column.series_of(survey.reader.keys[key])
+                        self._detected[series] = max(name, self._detected.get(series, name), key=_WIDTH.index)
+        all_series = {column.series_of(key) for each in surveys for column in each.columns for key in each.reader.keys}
+        self.existing = _existing_types(session, all_series) if session else {}
+        unknown = set(surveys[0].reader.layout.types) if surveys else set()
+        for survey in surveys:
+            self._choose(survey)
+            unknown -= {alias for column in survey.columns for alias in column.aliases}
+            unknown -= {name_of(key.measurement) for key in survey.reader.keys}
+        if unknown := unknown - all_series:
+            headings = listed([column.heading for column in surveys[0].columns])
+            self.problems.insert(
+                0, f"--types: {surveys[0].reader.layout.file} has no column '{shown(min(unknown))}'; it has {headings}"
+            )
+
+    def _choose(self, survey: Survey) -> None:
+        reader, layout = survey.reader, survey.reader.layout
+        shown_marks = _marks_in(survey)
+        reader.readings = {}
+        for column, found in survey.columns.items():
+            distinct: dict[Reading | None, int] = {}
+            of_key, remedies = [], {}
+            detected = _detected_types(survey, column)
+            for key, kinds in enumerate(survey.kinds(column)):
+                name, remedy = self._type_of(survey, column, key, kinds, detected[key])
+                reading = Reading(name) if name else None
+                if name and STORED_AS[name] not in (DataType.TEXT, DataType.BOOLEAN):
+                    has_unit = unit_count(kinds) == 1 and not kinds & kind.NO_UNIT
+                    reading = Reading(name, self._decimal(layout, column, found, kinds, shown_marks), has_unit)
+                if kinds and name and not _holds(name, detected[key], is_declared=bool(column.declared)):
+                    self.needs_check = True
+                    remedies[key] = remedy
+                of_key.append(distinct.setdefault(reading, len(distinct)))
+            reader.readings[column] = Readings(list(distinct), np.array(of_key, np.intp), remedies)
+
+    def _type_of(self, survey: Survey, column: ValueColumn, key: int, kinds: int, own: str) -> tuple[str, str]:
+        """The type of a series, empty if nothing shows it; and the remedy for a value that does not fit."""
+        series = column.series_of(survey.reader.keys[key])
+        given = given_type(survey, column, key)
+        there = self.existing.get(series)
+        if there is None:
+            wider = (
+                f"; --types '{shown(column.heading)}={own}' would hold all values" if own not in ("", "TEXT") else ""
+            )
+            return given or (self._detected.get(series, "") if kinds else ""), wider
+        advice = _type_change(series, there, given or own)
+        if kinds and given and STORED_AS[given] is not there:
+            problem = (
+                f"column '{shown(column.heading)}': {path_text(series)} is {there.name} in the cluster, not {given}"
+            )
+            self.problems.append(f"{problem}. {advice}")
+        if own == "INT64" and kinds & kind.BEYOND_DOUBLE and there in DECIMALS and not given:
+            self.problems.append(
+                f"column '{shown(column.heading)}': {path_text(series)} is {there.name} and would round its integers "
+                f"beyond 2^53; --types '{shown(column.heading)}={there.name}' accepts that. {advice}"
+            )
+        has_gaps_in_numbers = own in ("DOUBLE", "INT64") and kinds & kind.MARK
+        if there is DataType.TEXT and has_gaps_in_numbers and survey.reader.layout.no_value and not given:
+            self.problems.append(
+                f"column '{shown(column.heading)}': {path_text(series)} is TEXT in the cluster, where --null has no "
+                f"effect; --types '{shown(column.heading)}=TEXT' accepts that. {advice}"
+            )
+        is_same = column.declared and STORED_AS[column.declared] is there
+        name = given or (column.declared if is_same else there.name)
+        return name, f", the type of {path_text(series)} in the cluster. {advice}"
+
+    def _decimal(self, layout: Layout, column: ValueColumn, found: ColumnSurvey, kinds: int, in_file: set[str]) -> str:
+        """The decimal mark of a series. If its numbers are all like 1.002, the other columns must agree on one."""
+        own = [mark for mark, shows in SHOWS_MARK.items() if kinds & shows]
+        maybe = [mark for mark, bit in _MAYBE.items() if kinds & bit]
+        if layout.decimal or own or len(maybe) != 1:
+            return layout.decimal or ("" if len(own or maybe) > 1 else own[0] if own else ".")
+        (mark,) = maybe
+        usual = _USUAL_DECIMAL.get(layout.separator)
+        if in_file == {_OTHER[mark]} and mark != usual:
+            return _OTHER[mark]
+        may_count = kinds & kind.HUNDREDS and layout.separator != ","
+        if in_file != {mark} and (in_file == {_OTHER[mark]} or mark != (usual or ".") or (may_count and not in_file)):
+            self.problems.append(
+                f"{layout.file}, column '{shown(column.heading)}': the '{mark}' in '{found.unclear}' may be a decimal "
+                f"mark or separate thousands: pass --decimal '{mark}' or --decimal '{_OTHER[mark]}'"
+            )
+        return mark
+
+
+def given_type(survey: Survey, column: ValueColumn, key: int) -> str:
+    """The type that an option or the heading gives to a series; empty for none."""
+    types, row = survey.reader.layout.types, survey.reader.keys[key]
+    return types.get(column.series_of(row)) or types.get(name_of(row.measurement)) or column.given
+
+
+def _detected_types(survey: Survey, column: ValueColumn) -> list[str]:
+    """For each key, the narrowest type that holds its values; empty if it has none."""
+    layout, of_key = survey.reader.layout, survey.kinds(column)
+    if column.declared:
+        return [column.declared if kinds else "" for kinds in of_key]
+    # The next file may have 70.5 where this one has 70, unless the file shows its types.
+    whole = "INT64" if layout.form == TOOL or not layout.separator else "DOUBLE"
+    names = [type_for(kinds, layout.separator, layout.decimal, whole) for kinds in of_key]
+    if set(names) == {"", "TEXT"}:
+        # Among strings, "none" is a string like others.
+        return ["TEXT" if kinds else "" for kinds in of_key]
+    return names
+
+
+@lru_cache(maxsize=1024)
+def type_for(kinds: int, separator: str, decimal: str, whole: str = "DOUBLE") -> str:
+    """The narrowest type for strings of these kinds; empty if none is a value. `whole` is that of small integers."""
+    if kinds & kind.TEXT or unit_count(kinds) > 1:
+        return "TEXT"
+    if kinds & kind.BOOLEAN:
+        return "TEXT" if kinds & kind.NUMBERS & ~kind.BIT else "BOOLEAN"
+    if not kinds & kind.NUMBERS:
+        return ""
+    marks = {mark for mark, shows in SHOWS_MARK.items() if kinds & shows} | set(decimal)
+    has_both_marks = len(marks or [bit for bit in _MAYBE.values() if kinds & bit]) > 1
+    is_version = kinds & kind.BY_POINTS and not kinds & kind.COMMA and separator == "," and not decimal
+    # Padded numbers such as 020.5 are numbers. Between commas, "+0041,1" is a value and a flag.
+    is_code = kinds & kind.ZEROS and not kinds & (
+        kind.POINT | kind.MAYBE_POINT | (0 if separator == "," else kind.COMMA)
+    )
+    if has_both_marks or is_version or is_code:
+        return "TEXT"
+    if kinds & kind.FRACTIONS:
+        return "DOUBLE"
+    return "TEXT" if kinds & kind.BEYOND_INT64 else "INT64" if kinds & kind.BEYOND_DOUBLE else whole
+
+
+def unit_count(kinds: int) -> int:
+    """The number of units among these kinds. Having no unit counts as one."""
+    return (kinds // kind.NO_UNIT).bit_count()
+
+
+def _marks_in(survey: Survey) -> set[str]:
+    """The decimal marks that the numbers of a file certainly have."""
+    layout = survey.reader.layout
+    all_kinds = {kinds for found in survey.columns.values() for kinds in np.unique(found.kinds).tolist()}
+    numbers = [kinds for kinds in all_kinds if type_for(kinds, layout.separator, layout.decimal) == "DOUBLE"]
+    marks = {mark for mark, shows in SHOWS_MARK.items() if any(kinds & shows for kinds in numbers)}
+    # The numbers of workbooks, JSON and Parquet always have a point.
+    return marks if layout.form else {"."}
+
+
+def _holds(name: str, detected: str, *, is_declared: bool) -> bool:
+    """True if all values of a detected type certainly fit a type."""
+    if name in ("BLOB", "DATE", "TIMESTAMP") or is_declared:
+        # A date of Parquet may lie beyond the year 9999, where a DATE ends.
+        return is_declared and name == detected and name != "DATE"
+    return (
+        detected in ("", name)
+        or STORED_AS[name] is DataType.TEXT
+        or (name in ("FLOAT", "DOUBLE") and detected in ("DOUBLE", "INT64"))
+    )
+
+
+def _existing_types(session: Session, series: set[str]) -> Mapping[str, DataType]:
+    devices = sorted({split_series(each)[0] for each in series})
+    wanted = {path_text(each): each for each in series}
+    found: dict[str, DataType] = {}
+    asked = devices if len(devices) <= _DEVICES_ASKED_MAX else [path_above(devices)]
+    for above in asked:
+        with session.query(f"SHOW TIMESERIES {path_text(above)}") as result:
+            path, name = result.columns.index("timeseries"), result.columns.index("dataType")
+            found |= {wanted[row[path]]: STORED_AS[row[name]] for row in result if row[path] in wanted}
+    return found
+
+
+def _type_change(series: str, present: DataType, wanted: str) -> str:
+    """The advice for a series that does not take values of the wanted type."""
+    if wanted in DataType.__members__ and can_widen(present, DataType[wanted]):
+        return f"'ALTER TIMESERIES {path_text(series)} SET DATA TYPE {wanted}' widens the series, and keeps its points"
+    return 'For another type, see "Change a type" in docs/corrections.md'

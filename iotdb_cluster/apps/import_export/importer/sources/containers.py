@@ -1,0 +1,174 @@
+"""Tells files apart by their first bytes, and unpacks archives and pipes into a temporary directory."""
+
+import fnmatch
+import gzip
+import lzma
+import re
+import struct
+import sys
+import zipfile
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from itertools import count, islice
+from pathlib import Path
+from typing import IO
+
+from iotdb_cluster.apps.import_export.importer.layout import listed, printable, shown
+from iotdb_cluster.apps.import_export.importer.sources.decompression import (
+    bzip2_chunks,
+    gzip_chunks,
+    member_chunks,
+    xz_chunks,
+)
+from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.types.remedies import NO_TSFILES
+
+TEXT, PARQUET, WORKBOOK = "text", "Parquet", "Excel workbook"
+STANDARD_INPUT = Path("-")
+
+UNPACKED_MAX_BYTES = 20 * 10**9
+"""The default limit for everything that one import unpacks."""
+CHUNK_BYTES = 1024 * 1024
+WORKBOOK_PART = "xl/workbook.xml"
+
+_DEPTH_MAX = 3
+_MEMBERS_MAX = 10_000
+_COMPRESSED: list[tuple[str, bytes, Callable[[IO[bytes]], Iterator[bytes]]]] = [
+    ("gzip", rb"\x1f\x8b", gzip_chunks),
+    ("bzip2", rb"BZh[1-9]1AY&SY", bzip2_chunks),
+    ("xz", rb"\xfd7zXZ\0", xz_chunks),
+]
+_TSFILE = re.compile(rb"TsFile(?:[\x03-\x08]|00000\d|v0\.8)")
+"""The magic string with the version of the format, which tells it from a heading that begins with that word."""
+DAMAGE = (
+    zipfile.BadZipFile,
+    gzip.BadGzipFile,
+    zlib.error,
+    lzma.LZMAError,
+    EOFError,
+    RuntimeError,
+    ValueError,
+    OverflowError,
+    struct.error,
+)
+"""What the readers of archives raise. A zip archive with a password or an unknown method gives `RuntimeError`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Input:
+    """A file that can be read any number of times."""
+
+    name: str
+    path: Path
+    kind: str
+    archives: tuple[str, ...] = ()
+    """What it was packed in, from the inside out."""
+
+
+class Spool:
+    """A temporary directory for unpacked and converted files."""
+
+    def __init__(self, directory: Path, unpacked_max_bytes: int, on_bytes: Callable[[int], None]) -> None:
+        self.directory = directory
+        self._max_bytes = unpacked_max_bytes
+        self._on_bytes = on_bytes
+        self._unpacked_bytes = self._written_bytes = 0
+        self._numbers = count()
+
+    def write(self, chunks: Iterable[bytes]) -> Path:
+        path = self.directory / str(next(self._numbers))
+        with path.open("wb") as file:
+            for chunk in chunks:
+                self._written_bytes += file.write(chunk)
+                self._on_bytes(self._written_bytes)
+        return path
+
+    def count_unpacked(self, name: str, size: int) -> None:
+        """Raise `ValueRefused` beyond the limit, because a small archive could fill the disk."""
+        self._unpacked_bytes += size
+        if self._unpacked_bytes > self._max_bytes:
+            raise ValueRefused(
+                f"{name}: unpacks to more than {self._max_bytes / 10**9:g} GB; unpack it first, or raise --max-unpacked"
+            )
+
+    def unpack(self, name: str, chunks: Iterable[bytes]) -> Path:
+        def counted() -> Iterator[bytes]:
+            for chunk in chunks:
+                self.count_unpacked(name, len(chunk))
+                yield chunk
+
+        return self.write(counted())
+
+
+def chunks_of(file: IO[bytes]) -> Iterator[bytes]:
+    return iter(partial(file.read, CHUNK_BYTES), b"")
+
+
+def inputs_of(name: str, path: Path, spool: Spool, member: str) -> list[Input]:
+    """The files that a path stands for. `member` is a pattern for those in zip archives."""
+    if path == STANDARD_INPUT:
+        path = spool.write(chunks_of(sys.stdin.buffer))
+    elif path.is_dir():
+        return [Input(name, path, PARQUET)]
+    elif not path.is_file():
+        with path.open("rb") as pipe:
+            path = spool.write(chunks_of(pipe))
+    try:
+        found = list(islice(_unpacked(printable(name), path, spool, member, ()), _MEMBERS_MAX + 1))
+    except (*DAMAGE, OSError) as error:
+        if isinstance(error, OSError) and error.errno is not None and error.filename is not None:
+            raise
+        raise MalformedInput(f"{name}: cannot be unpacked: {printable(str(error)[:200])}") from error
+    if len(found) > _MEMBERS_MAX:
+        raise ValueRefused(f"{name}: its archives have more than {_MEMBERS_MAX:,} files in all; unpack it first")
+    return found
+
+
+def _unpacked(name: str, path: Path, spool: Spool, member: str, archives: tuple[str, ...]) -> Iterator[Input]:
+    if len(archives) > _DEPTH_MAX:
+        raise ValueRefused(f"{name}: has more than {_DEPTH_MAX} archives inside each other; unpack it first")
+    with path.open("rb") as file:
+        head = file.read(16)
+    for kind, magic, decompressed in _COMPRESSED:
+        if re.match(magic, head):
+            with path.open("rb") as file:
+                inner = spool.unpack(name, decompressed(file))
+            yield from _unpacked(name, inner, spool, member, (kind, *archives))
+            return
+    if head.startswith((b"PK\3\4", b"PK\5\6")):
+        yield from _members(name, path, spool, member, archives)
+    elif head.startswith(b"\xd0\xcf\x11\xe0"):
+        raise ValueRefused(f"{name}: is an old or encrypted Excel workbook; save it as .xlsx or CSV")
+    elif _TSFILE.match(head):
+        raise ValueRefused(f"{name}: {NO_TSFILES}")
+    else:
+        is_parquet = head.startswith(b"PAR1") or name.lower().endswith(".parquet")
+        yield Input(name, path, PARQUET if is_parquet else TEXT, archives)
+
+
+def _members(name: str, path: Path, spool: Spool, member: str, archives: tuple[str, ...]) -> Iterator[Input]:
+    with zipfile.ZipFile(path) as archive:
+        names = archive.namelist()
+        if WORKBOOK_PART in names:
+            spool.count_unpacked(name, sum(each.file_size for each in archive.infolist()))
+            yield Input(name, path, WORKBOOK, archives)
+            return
+        if "META-INF/manifest.xml" in names or "[Content_Types].xml" in names:
+            raise ValueRefused(f"{name}: is an office document of another kind than .xlsx; save it as .xlsx or CSV")
+        names = sorted({each for each in names if not each.endswith("/") and not is_hidden(each.split("/"))})
+        chosen = [each for each in names if each == member or fnmatch.fnmatch(each, member or "*")]
+        if not 0 < len(chosen) <= _MEMBERS_MAX:
+            raise ValueRefused(
+                f"{name}: has {len(chosen)} files like '{shown(member or '*')}'; pass a --member that matches 1 to "
+                f"{_MEMBERS_MAX:,} of its files: {listed(names) or 'it has none'}"
+            )
+        for each in chosen:
+            inner = spool.unpack(name, member_chunks(archive, each))
+            yield from _unpacked(f"{name}/{printable(each)}", inner, spool, "", ("zip", *archives))
+
+
+def is_hidden(parts: Iterable[str]) -> bool:
+    """True for the path of a file that systems put beside the data, such as `_SUCCESS` and `.DS_Store`."""
+    return any(re.match(r"\.[^.]|__MACOSX$|_[A-Za-z_]+$|_(committed|started)_", part) for part in parts)

@@ -1,0 +1,176 @@
+"""Cuts a CSV file in UTF-8 into pieces of whole records, and reads the cells of a piece as columns of strings."""
+
+import codecs
+import csv
+import io
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.csv
+
+from iotdb_cluster.apps.import_export.importer.layout import IOTDB, Layout, shown
+from iotdb_cluster.apps.import_export.importer.sources.header import Header
+from iotdb_cluster.apps.import_export.importer.sources.stray_quotes import StrayQuotes
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
+from iotdb_cluster.types.wording import counted
+
+if TYPE_CHECKING:
+    from _csv import Reader
+
+PIECE_BYTES = 2 * 1024 * 1024
+RECORD_MAX_BYTES = 16 * 1024 * 1024
+"""A longer record probably has a quote that is never closed."""
+
+csv.field_size_limit(2 * RECORD_MAX_BYTES)
+
+NO_END = f"a text in quotes begins here and does not end (a row may have {RECORD_MAX_BYTES // 2**20} MiB)"
+
+
+class CsvTable:
+    """A `Table` of the records below a header."""
+
+    def __init__(self, path: Path, header: Header, layout: Layout, declared: Mapping[int, str], unit: str) -> None:
+        self.size = path.stat().st_size
+        self.unit = unit
+        self.declared = declared
+        self._path = path
+        self._header = header
+        self._headings = layout.headings
+        self._layout = layout
+        self._has_quotes = layout.has_quotes
+        self.stray_quotes = StrayQuotes(header.separator, has_quotes=layout.has_quotes, is_padded=header.is_padded)
+        self._first_number = layout.data_line
+
+    def is_filler(self, cells: Sequence[str]) -> bool:
+        return self._header.is_filler(cells)
+
+    def batches(self, on_bad: BadRow) -> Iterator[Batch]:
+        with self._path.open("rb") as file:
+            if file.read(len(codecs.BOM_UTF8)) != codecs.BOM_UTF8:
+                file.seek(0)
+            for _ in range(self._header.data_line - 1):
+                file.readline(RECORD_MAX_BYTES)
+            data, line, is_last = b"", self._first_number, False
+            while data or not is_last:
+                # A logger may append to the file. All passes must see the same rows.
+                before = len(data)
+                data += file.read(max(0, min(PIECE_BYTES, self.size - file.tell())))
+                is_last = len(data) == before or file.tell() >= self.size
+                end = self._end_of_records(data, is_last=is_last)
+                is_unclosed = end == 0 and bool(data) and (is_last or len(data) > RECORD_MAX_BYTES)
+                # Skip only the line with the opening quote.
+                end = (data.find(b"\n") + 1 or len(data)) if is_unclosed else end
+                piece, data = data[:end], data[end:]
+                if is_unclosed:
+                    on_bad(line, [piece.decode(errors="replace").rstrip("\r\n")], NO_END)
+                elif piece:
+                    yield self._batch(piece, line, file.tell() - len(data), on_bad)
+                line += piece.count(b"\n")
+
+    def _batch(self, piece: bytes, line: int, done: int, on_bad: BadRow) -> Batch:
+        records = cache(lambda: list(self._records(piece, line, ignore_row)))
+        columns = self._regular_columns(piece)
+        if columns is None:
+            good = [cells for _, cells in self._records(piece, line, on_bad)]
+            columns = [pa.array([row[at] or None for row in good], pa.string()) for at in range(len(self._headings))]
+        if self._header.is_padded:
+            columns = [pc.if_else(pc.equal(each, ""), None, each) for each in map(pc.utf8_trim_whitespace, columns)]
+        return Batch(columns, done, lambda row: records()[row])
+
+    def _regular_columns(self, piece: bytes) -> list[pa.Array] | None:
+        """The fast way to read a piece. None if one of its records is unusual."""
+        if (self._header.is_padded and b' "' in piece) or self.stray_quotes.are_in(piece):
+            return None
+        names = [str(number) for number in range(len(self._headings))]
+        try:
+            table = pa.csv.read_csv(
+                pa.py_buffer(piece),
+                pa.csv.ReadOptions(use_threads=False, block_size=len(piece) + 1, column_names=names),
+                pa.csv.ParseOptions(
+                    delimiter=self._header.separator,
+                    quote_char='"' if self._has_quotes else False,
+                    newlines_in_values=self._has_quotes,
+                ),
+                pa.csv.ConvertOptions(
+                    column_types=dict.fromkeys(names, pa.string()), null_values=[""], strings_can_be_null=True
+                ),
+            )
+        except pa.ArrowInvalid:
+            return None
+        return [column.combine_chunks() for column in table.columns]
+
+    def _records(self, piece: bytes, first_line: int, on_bad: BadRow) -> Iterator[tuple[int, list[str]]]:
+        """Each good record with its first line. Separators may be added or missing after the last named column."""
+        lines = list(io.StringIO(piece.decode("utf-8", "surrogateescape"), newline=""))
+        reader = self._reader_of(lines)
+        has_stray_quotes = self.stray_quotes.are_in(piece)
+        width, line = len(self._headings), first_line
+        for cells in reader:
+            text = "".join(lines[line - first_line : reader.line_num]).rstrip("\r\n") if has_stray_quotes else ""
+            if text and (fault := self._fault_of_quotes(text)):
+                # The reader has dropped some of the quotes, so the row is given as the file has it.
+                on_bad(line, text.split(self._header.separator), fault)
+            elif any(cell.strip() for cell in cells[width:]) or (cells and any(self._headings[len(cells) :])):
+                on_bad(line, cells, f"{counted(len(cells), 'cell')}, but {counted(width, 'column')}")
+            elif not _is_text("".join(cells)):
+                heading, cell = next(each for each in zip(self._headings, cells, strict=False) if not _is_text(each[1]))
+                on_bad(line, cells, f"column '{heading}': '{shown(cell)}' is not UTF-8; --encoding names another one")
+            elif cells:
+                yield line, cells if len(cells) == width else [*cells, *[""] * width][:width]
+            line = first_line + reader.line_num
+
+    def _reader_of(self, lines: Sequence[str]) -> "Reader":
+        return csv.reader(
+            lines,
+            delimiter=self._header.separator,
+            quotechar='"' if self._has_quotes else None,
+            skipinitialspace=self._header.is_padded,
+        )
+
+    def _fault_of_quotes(self, record: str) -> str:
+        """Empty if no cell has a stray quote. One in a skipped column is harmless, unless it has swallowed a line."""
+        for cell in self.stray_quotes.cells_in(record):
+            place = len(next(self._reader_of([record[: cell.start()] + "x"]))) - 1
+            skipped = [self._layout.place_of(name, "--skip-column") for name in self._layout.skip_columns]
+            if place in skipped and "\n" not in cell[0]:
+                continue
+            heading = self._headings[place] if place < len(self._headings) else ""
+            fault = f"column '{shown(heading) or place + 1}': {shown(cell[0])} does not end with its closing quote"
+            if not self._has_quotes:
+                return fault
+            return f"{fault}. Double each quote inside a string, or pass --form {IOTDB} for an export of IoTDB"
+        return ""
+
+    def _end_of_records(self, data: bytes, *, is_last: bool) -> int:
+        """Where the last whole record ends; 0 for none."""
+        end = len(data) if is_last else data.rfind(b"\n") + 1
+        if not self._has_quotes or data.count(b'"', 0, end) % 2 == 0:
+            return end
+        # Either the last line ends inside a quoted text, or a text contains a single quote as a plain character.
+        lines = io.TextIOWrapper(io.BytesIO(data[:end]), encoding="latin-1", newline="")
+        taken = whole = 0
+        is_exhausted = False
+
+        def counted_lines() -> Iterator[str]:
+            nonlocal taken, is_exhausted
+            for line in lines:
+                taken += len(line)
+                yield line
+            is_exhausted = True
+
+        for _ in csv.reader(counted_lines(), delimiter=self._header.separator):
+            # The reader asks for a line beyond the last one only if a record is still open.
+            if not is_exhausted:
+                whole = taken
+        return whole
+
+
+def _is_text(cell: str) -> bool:
+    try:
+        return cell.isascii() or bool(cell.encode())
+    except UnicodeEncodeError:
+        return False

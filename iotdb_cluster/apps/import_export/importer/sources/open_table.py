@@ -1,0 +1,158 @@
+"""Opens a file as the table that its content calls for, and fills in that part of its layout."""
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.import_export.guard import unguarded
+from iotdb_cluster.apps.import_export.importer.columns import is_series_heading
+from iotdb_cluster.apps.import_export.importer.layout import IOTDB, PLAIN, TOOL, Layout, listed, shown
+from iotdb_cluster.apps.import_export.importer.sources import iotdb_export
+from iotdb_cluster.apps.import_export.importer.sources.containers import PARQUET, WORKBOOK, Input, Spool
+from iotdb_cluster.apps.import_export.importer.sources.csv_table import RECORD_MAX_BYTES, CsvTable
+from iotdb_cluster.apps.import_export.importer.sources.header import Header, find_header, time_above, zone_above
+from iotdb_cluster.apps.import_export.importer.sources.json_rows import JSON_BEGIN, json_as_csv
+from iotdb_cluster.apps.import_export.importer.sources.parquet_table import ParquetTable
+from iotdb_cluster.apps.import_export.importer.sources.table import Table
+from iotdb_cluster.apps.import_export.importer.sources.text_file import HEAD_BYTES, as_utf_8, rewritten
+from iotdb_cluster.apps.import_export.importer.sources.workbook import sheet_as_csv
+from iotdb_cluster.apps.import_export.importer.time_columns import is_time_name
+from iotdb_cluster.errors import ValueRefused
+
+CSV, JSON = "CSV", "JSON"
+HEAD_LINES = 400
+
+_LINE_PROTOCOL = re.compile(r'\s*(?:[^ \\{]|\\.)++ +(?:[^,= \\]|\\.)++=(?:"|[-+.\dtTfF][\w.+-]*(?:,|\s))')
+_BLANKS = re.compile(rb'("[^"\n]*")|(?<![^\n])[ \t]+|[ \t]+(?![^\r\n])|([ \t]+)')
+
+
+def open_table(source: Input, layout: Layout, spool: Spool) -> Table | Path:
+    """Line protocol is no table, so it gives the path of its text. Raises `ValueRefused` or `MalformedInput`."""
+
+    def found(kind: str) -> None:
+        layout.format = " in ".join([kind, *source.archives])
+
+    if source.kind == PARQUET:
+        found(PARQUET)
+        if layout.form == TOOL:
+            raise ValueRefused(f"{source.name}: --form tool is for CSV, not for Parquet")
+        table = ParquetTable(source)
+        layout.guard = False
+        _name_columns(layout, table.headings)
+        return table
+    path = source.path
+    if source.kind == WORKBOOK:
+        path, layout.member = sheet_as_csv(source, "" if "zip" in source.archives else layout.member, spool)
+        layout.encoding, layout.separator, layout.guard = "utf-8", ",", False
+    path = as_utf_8(path, layout, spool)
+    head = _head_of(path)
+    if not layout.separator and _is_line_protocol(head):
+        found("line protocol")
+        return path
+    declared: dict[int, str] = {}
+    if is_json := bool(JSON_BEGIN.match("".join(head[:10]))):
+        path, declared = json_as_csv(path, "" if "zip" in source.archives else layout.member, layout, spool)
+        head, layout.separator, layout.header_line, layout.guard = _head_of(path), ",", 1, False
+    found(JSON if is_json else WORKBOOK if source.kind == WORKBOOK else CSV)
+    has_iotdb_headings = iotdb_export.begins_like_export(head)
+    if layout.format.startswith(CSV):
+        layout.form = layout.form or (iotdb_export.form_of(path, layout) if has_iotdb_headings else PLAIN)
+        if layout.form == IOTDB:
+            return _iotdb_table(path, layout, spool, has_iotdb_headings=has_iotdb_headings)
+    header = find_header(head, layout)
+    if is_json:
+        header = Header(",", 1, header.headings, 2, has_comments=False)
+    layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line - is_json
+    lines_above = head[: max(0, header.line - 1)]
+    layout.time_above = time_above(lines_above)
+    layout.zone_above = zone_above(lines_above)
+    if header.separator == " ":
+        path = rewritten(
+            path, spool, lambda lines: _BLANKS.sub(lambda found: found[1] or b"\t" * bool(found[2]), lines)
+        )
+        header = replace(header, separator="\t", is_padded=False)
+    headings = _checked_headings(header, layout)
+    _name_columns(layout, (unguarded(headings) if layout.guard else headings).to_pylist())
+    rows = CsvTable(path, header, layout, declared, "row" if is_json or source.kind == WORKBOOK else "line")
+    if header.line and not layout.names and (stray := rows.stray_quotes.cells_in(head[header.line - 1])):
+        layout.notes.append(f"the heading {shown(stray[0][0])} has text after its closing quote; --names replaces it")
+    return rows
+
+
+def _iotdb_table(path: Path, layout: Layout, spool: Spool, *, has_iotdb_headings: bool) -> Table:
+    path = iotdb_export.with_masked_commas(path, spool)
+    head = _head_of(path)
+    if has_iotdb_headings and layout.header_line <= 1:
+        # Nothing is guessed. A DATE column would look like the time, and the rows above its first date like units.
+        names = [name.strip() for name in head[0].split(",")]
+        header = Header(",", 1, names, 2, above=frozenset({tuple(names)}))
+        layout.time_columns = layout.time_columns or ["#1"]
+    else:
+        header = find_header(head, layout)
+    layout.separator, layout.header_line, layout.data_line = header.separator, header.line, header.data_line
+    layout.guard = False
+    _name_columns(layout, list(map(iotdb_export.content_of, _checked_headings(header, layout).to_pylist())))
+    return iotdb_export.IotdbTable(CsvTable(path, header, layout, {}, "line"), layout.headings)
+
+
+def _checked_headings(header: Header, layout: Layout) -> pa.Array:
+    headings = pa.array([each.encode(errors="replace") for each in header.headings], pa.string())
+    if headings.to_pylist() != list(header.headings):
+        raise ValueRefused(f"{layout.file}, line {header.line}: is not UTF-8; pass its --encoding, such as cp1252")
+    return headings
+
+
+def _name_columns(layout: Layout, headings: list[str]) -> None:
+    layout.headings = _numbered(headings, layout)
+    if layout.names:
+        if len(layout.names) > len(headings) or any(headings[len(layout.names) :]):
+            raise ValueRefused(f"--names: {layout.file} has {len(headings)} columns, not these: {listed(layout.names)}")
+        layout.headings = [*layout.names, *headings[len(layout.names) :]]
+
+
+def _numbered(headings: Sequence[str], layout: Layout) -> list[str]:
+    """Make equal headings different: `power`, `power_2`, `power_3`.
+
+    Whole paths and headings with a type name exactly one series, and each of several time columns may belong to other
+    values. Those stay equal, and are refused later.
+    """
+    taken, numbered = set(headings), []
+    last_numbers: dict[str, int] = {}
+    for heading in headings:
+        name = heading
+        if heading in last_numbers and heading and not is_series_heading(heading) and not is_time_name(heading):
+            while name in taken:
+                last_numbers[heading] += 1
+                name = f"{heading}_{last_numbers[heading]}"
+            taken.add(name)
+        last_numbers.setdefault(heading, 1)
+        numbered.append(name)
+    new = [name for name, heading in zip(numbered, headings, strict=True) if name != heading]
+    if new and not layout.names:
+        layout.notes.append(f"equal headings are numbered: {listed(new)}")
+    return numbered
+
+
+def _head_of(path: Path) -> list[str]:
+    """The first lines. A very wide file gives only a few."""
+    lines: list[str] = []
+    with path.open("rb") as file:
+        size = filled = 0
+        while filled < HEAD_LINES and (size < HEAD_BYTES or filled < 8) and size < RECORD_MAX_BYTES:
+            line = file.readline(RECORD_MAX_BYTES)
+            if not line:
+                break
+            size, filled = size + len(line), filled + bool(line.strip())
+            # The csv module refuses a carriage return inside a line.
+            lines.append(line.decode("utf-8-sig", "surrogateescape").rstrip("\r\n").replace("\r", " ") + "\n")
+    return lines
+
+
+def _is_line_protocol(head: list[str]) -> bool:
+    """True if half of the first lines look like `name field=value`. A table would have a line of headings."""
+    lines = [line for line in head if line.strip() and not line.lstrip().startswith(("#", "CREATE DATABASE"))]
+    found = [_LINE_PROTOCOL.match(line) is not None for line in lines[:50]]
+    return any(found) and 2 * sum(found) >= len(found) and "=" in lines[0]

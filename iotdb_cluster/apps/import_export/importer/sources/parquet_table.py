@@ -1,0 +1,149 @@
+"""A Parquet file, or a directory of them, read in pieces of a few megabytes."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
+
+import pyarrow as pa
+import pyarrow.parquet
+
+from iotdb_cluster.apps.import_export.importer.layout import STORED_AS, printable
+from iotdb_cluster.apps.import_export.importer.sources.containers import Input, is_hidden
+from iotdb_cluster.apps.import_export.importer.sources.parquet_batches import (
+    READ_BYTES,
+    ParquetLimitExceeded,
+    batches_of,
+)
+from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch
+from iotdb_cluster.client.tables.arrow import data_type_of, is_bytes, type_name_of
+from iotdb_cluster.errors import MalformedInput, ValueRefused
+
+
+class ParquetTable:
+    """A `Table` with typed columns. Directories such as `machine=press` give their files one more column."""
+
+    unit = "row"
+    declared: Mapping[int, str]
+
+    def __init__(self, source: Input) -> None:
+        self._source = source
+        self._paths = _files_in(source) if source.path.is_dir() else [source.path]
+        self.size = 0
+        schemas = []
+        for path in self._paths:
+            with self._opened(path) as file:
+                self.size += file.metadata.num_rows
+                schemas.append(_schema_of(file, self._partition(path)))
+        with self._refusing(source.path):
+            self._schema = pa.unify_schemas(schemas, promote_options="permissive") if schemas[1:] else schemas[0]
+        self.headings: list[str] = self._schema.names
+        self.declared = {place: kind for place, field in enumerate(self._schema) if (kind := _type_of(field))}
+
+    def is_filler(self, cells: Sequence[str]) -> bool:
+        return False
+
+    def batches(self, on_bad: BadRow) -> Iterator[Batch]:
+        done = 0
+        for path in self._paths:
+            with self._opened(path) as file:
+                partition = self._partition(path)
+                for batch in batches_of(path, file):
+                    found = {
+                        name: pa.repeat(pa.scalar(text, pa.string()), len(batch)) for name, text in partition.items()
+                    }
+                    found |= zip(batch.schema.names, batch.columns, strict=True)
+                    columns = [
+                        _plain(found.get(field.name, pa.nulls(len(batch))), field.type) for field in self._schema
+                    ]
+                    yield Batch(columns, done + len(batch), partial(_record, columns, done))
+                    done += len(batch)
+
+    def _partition(self, path: Path) -> dict[str, str | None]:
+        levels = [part.partition("=") for part in path.relative_to(self._source.path).parts[:-1] if "=" in part]
+        return {key: None if text == "__HIVE_DEFAULT_PARTITION__" else unquote(text) for key, _, text in levels}
+
+    @contextmanager
+    def _opened(self, path: Path) -> Iterator[Any]:
+        with self._refusing(path), pa.parquet.ParquetFile(path, buffer_size=READ_BYTES, pre_buffer=False) as file:
+            yield file
+
+    @contextmanager
+    def _refusing(self, path: Path) -> Iterator[None]:
+        name = self._source.name if path == self._source.path else path
+        try:
+            yield
+        except ParquetLimitExceeded as error:
+            raise ValueRefused(f"{name}: {error}; write it again with smaller rows or row groups") from error
+        except (pa.ArrowException, OSError, UnicodeError) as error:
+            raise MalformedInput(
+                f"{name}: is not a Parquet file that can be read: {printable(str(error)[:200])}"
+            ) from error
+
+
+def _files_in(source: Input) -> list[Path]:
+    paths = []
+    for path in source.path.rglob("*"):
+        if path.is_file() and not is_hidden(path.relative_to(source.path).parts):
+            with path.open("rb") as file:
+                if file.read(4) != b"PAR1":
+                    raise ValueRefused(
+                        f"{source.name}: is a directory with other files than Parquet, such as {printable(path.name)}; "
+                        f"name the files, as in {source.path / '*.csv'}"
+                    )
+            paths.append(path)
+    if not paths:
+        raise ValueRefused(f"{source.name}: is a directory without Parquet files")
+    return sorted(paths)
+
+
+def _schema_of(file: Any, partition: dict[str, str | None]) -> pa.Schema:
+    """The columns of a file. Spark and Impala write times as INT96, which is UTC although it has no zone."""
+    in_utc = {column.path for column in file.schema if column.physical_type == "INT96"}
+    fields = [each.with_type(pa.timestamp("ns", "UTC")) if each.name in in_utc else each for each in file.schema_arrow]
+    fields = [each.with_type(each.type.value_type) if pa.types.is_dictionary(each.type) else each for each in fields]
+    return pa.schema([*fields, *[(key, pa.string()) for key in partition if key not in file.schema_arrow.names]])
+
+
+def _is_number_as_text(kind: pa.DataType) -> bool:
+    """True for numbers that may not fit a series. Their digits decide, as in a text file."""
+    return bool(pa.types.is_decimal(kind) or pa.types.is_uint64(kind))
+
+
+def _type_of(field: pa.Field) -> str:
+    """The type of a column's series; empty if its values decide. For a list or a struct it is the type in Arrow."""
+    kind = field.type
+    if _is_number_as_text(kind) or pa.types.is_null(kind):
+        return ""
+    if pa.types.is_temporal(kind):
+        return "TIMESTAMP" if pa.types.is_timestamp(kind) else "DATE" if pa.types.is_date(kind) else "TEXT"
+    try:
+        stored = data_type_of(field.name, kind)
+    except ValueRefused:
+        return str(kind)
+    return type_name_of(field) if STORED_AS.get(type_name_of(field)) is stored else stored.name
+
+
+def _plain(column: pa.Array, kind: pa.DataType) -> pa.Array:
+    """Convert the many types of Arrow to the few that the import knows. Lists and structs are not read."""
+    if pa.types.is_nested(getattr(kind, "storage_type", kind)):
+        return pa.nulls(len(column), pa.string())
+    column = column.cast(kind)
+    if is_bytes(kind):
+        return column.cast(pa.binary())
+    is_text = pa.types.is_large_string(kind) or pa.types.is_string_view(kind) or pa.types.is_null(kind)
+    is_span = pa.types.is_time(kind) or pa.types.is_duration(kind)
+    if is_text or is_span or _is_number_as_text(kind):
+        column = column.cast(pa.string())
+    if column.type == pa.string():
+        # Arrow takes the file's word that its strings are UTF-8.
+        column.validate(full=True)
+    return column
+
+
+def _record(columns: Sequence[pa.Array], before: int, row: int) -> tuple[int, list[str]]:
+    cells = [column[row : row + 1] for column in columns]
+    values = [(each.cast(pa.string()) if pa.types.is_temporal(each.type) else each)[0].as_py() for each in cells]
+    return before + row + 1, ["" if value is None else str(value) for value in values]

@@ -1,0 +1,113 @@
+"""Finds the encoding of a text file, and rewrites the few files that are not plain UTF-8 with line feeds."""
+
+import codecs
+import re
+from collections.abc import Callable, Iterator
+from itertools import count
+from pathlib import Path
+
+from iotdb_cluster.apps.import_export.importer.layout import Layout, shown
+from iotdb_cluster.apps.import_export.importer.sources.containers import CHUNK_BYTES, Spool, chunks_of
+from iotdb_cluster.errors import ValueRefused
+
+UTF_8 = "utf-8"
+HEAD_BYTES = 256 * 1024
+
+_MARKS = {
+    codecs.BOM_UTF8: UTF_8,
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+_NOT_WESTERN = re.compile(rb"[\x80-\xff]{4}|[\x81\x8d\x8f\x90\x9d]")
+"""Words of Western languages have few special letters in a row, and cp1252 lacks five bytes."""
+_CONTROL = re.compile(rb"[\0-\x08\x0e-\x19]")
+_STRING_OR_LEADING_MARK = re.compile(rb'("[^"]*+")|(?<![^\n])(?:\xef\xbb\xbf)+')
+_LINE_RANGE = re.compile(r"\s*([0-9]{1,18})(-([0-9]{0,18}))?\s*")
+
+
+def as_utf_8(path: Path, layout: Layout, spool: Spool) -> Path:
+    """The file itself, or a copy in UTF-8 with line feeds and without skipped lines. Sets the layout's encoding."""
+    with path.open("rb") as file:
+        head = file.read(HEAD_BYTES)
+    layout.encoding = _known(layout.encoding) if layout.encoding else _encoding_of(path, head, layout.file)
+    if layout.encoding != UTF_8 or (b"\r" in head and b"\n" not in head):
+        path = spool.write(_decoded(path, layout))
+    if _has_inner_marks(path):
+        path = rewritten(path, spool, lambda lines: _STRING_OR_LEADING_MARK.sub(rb"\1", lines))
+    return _without_lines(path, layout.skip_lines, spool) if layout.skip_lines else path
+
+
+def rewritten(path: Path, spool: Spool, change: Callable[[bytes], bytes]) -> Path:
+    """A copy in which `change` was applied to runs of whole lines."""
+    with path.open("rb") as file:
+        return spool.write(change(chunk + file.readline(CHUNK_BYTES)) for chunk in chunks_of(file))
+
+
+def _has_inner_marks(path: Path) -> bool:
+    """A logger that opens its file anew for each row may write a byte order mark each time."""
+    with path.open("rb") as file:
+        file.seek(len(codecs.BOM_UTF8))
+        return any(codecs.BOM_UTF8 in chunk + file.readline(CHUNK_BYTES) for chunk in chunks_of(file))
+
+
+def _known(encoding: str) -> str:
+    try:
+        "".encode(encoding)
+    except (LookupError, ValueError) as error:
+        raise ValueRefused(f"--encoding {shown(encoding)}: there is none of that name; try utf-8 or cp1252") from error
+    return codecs.lookup(encoding).name
+
+
+def _encoding_of(path: Path, head: bytes, name: str) -> str:
+    if marked := next((encoding for mark, encoding in _MARKS.items() if head.startswith(mark)), None):
+        return marked
+    for encoding, high, low in (("utf-16-le", head[1::2], head[::2]), ("utf-16-be", head[::2], head[1::2])):
+        if high.count(0) > 0.7 * len(high) and len(_CONTROL.findall(low)) < 0.01 * len(low):
+            return encoding
+    if len(_CONTROL.findall(head, 0, 1024)) > len(head[:1024]) // 50 + 1:
+        raise ValueRefused(
+            f"{name}: is none of CSV, JSON, line protocol, .xlsx and Parquet, and no gzip or zip archive of them"
+        )
+    with path.open("rb") as file:
+        chunk = next((each + file.readline(CHUNK_BYTES) for each in chunks_of(file) if not each.isascii()), b"")
+    # Other encodings rarely form valid UTF-8 by accident, so a few bad bytes are bad rows.
+    text = chunk.decode(errors="replace")
+    bad = text.count("\ufffd") - chunk.count("\ufffd".encode())
+    if 2 * bad <= len(text) - len(text.encode("ascii", "ignore")):
+        return UTF_8
+    if _NOT_WESTERN.search(chunk):
+        raise ValueRefused(f"{name}: is neither UTF-8 nor cp1252; pass --encoding, such as gbk, shift_jis or cp1251")
+    return "cp1252"
+
+
+def _decoded(path: Path, layout: Layout) -> Iterator[bytes]:
+    with path.open(encoding=layout.encoding, newline="") as file:
+        try:
+            text = file.read(CHUNK_BYTES)
+            line_end = "\n" if "\n" in text else "\r"
+            while text:
+                yield text.replace(line_end, "\n").encode()
+                text = file.read(CHUNK_BYTES)
+        except UnicodeError as error:
+            raise ValueRefused(f"{layout.file}: is not {layout.encoding}; pass its --encoding") from error
+
+
+def _without_lines(path: Path, lines: str, spool: Spool) -> Path:
+    """A copy in which these lines are empty. The others keep their numbers."""
+    skipped = []
+    for part in lines.split(","):
+        found = _LINE_RANGE.fullmatch(part)
+        if found is None or (not found[2] and "," in lines):
+            raise ValueRefused(
+                f"--skip-lines {shown(lines)}: pass a number of lines at the top, or ranges as in 3-4,90-"
+            )
+        skipped.append(range(int(found[1]), int(found[3] or 2**62) + 1) if found[2] else range(1, int(found[1]) + 1))
+    numbers = count(1)
+
+    def emptied(chunk: bytes) -> bytes:
+        numbered = zip(chunk.splitlines(keepends=True), numbers, strict=False)
+        return b"".join(b"\n" if any(number in each for each in skipped) else line for line, number in numbered)
+
+    return rewritten(path, spool, emptied)

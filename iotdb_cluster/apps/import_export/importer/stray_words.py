@@ -1,0 +1,90 @@
+"""Refuses an import in which a word such as `MM` or `error` would make a TEXT series of numbers.
+
+A note would come too late, because a series keeps its type.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from iotdb_cluster.apps.import_export.importer.cells import values as kind
+from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
+from iotdb_cluster.apps.import_export.importer.layout import TOOL, quoted, shown
+from iotdb_cluster.apps.import_export.importer.series_types import given_type, type_for
+from iotdb_cluster.apps.import_export.importer.survey import WORDS_MAX, Survey
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.sql.names import path_text
+
+_ADVISED_MAX = 10
+
+
+@dataclass(slots=True)
+class _Mixture:
+    """What all files have for one series."""
+
+    name: str
+    """What --types calls it."""
+    where: str = ""
+    """The file and the column of its first word."""
+    words: list[str] = field(default_factory=list)
+    has_values: bool = False
+    """It has numbers or booleans."""
+    has_mostly_values: bool = False
+    is_text_anyway: bool = False
+
+    @property
+    def is_spoiled(self) -> bool:
+        if self.is_text_anyway or not self.has_values or not self.words:
+            return False
+        return len(self.words) == 1 or (self.has_mostly_values and len(self.words) <= WORDS_MAX)
+
+
+def check_words(surveys: Sequence[Survey], existing: Collection[str]) -> None:
+    """Raise `ValueRefused` if only a few words keep a new series without a given type from being one of numbers."""
+    spoiled = [each for each in _mixtures(surveys, existing) if each.is_spoiled]
+    if not spoiled:
+        return
+    first = spoiled[0]
+    words = list(dict.fromkeys(word for each in spoiled for word in each.words))[:_ADVISED_MAX]
+    others = f", and {len(spoiled) - 1:,} more" if len(spoiled) > 1 else ""
+    nulls = " ".join(f"--null {quoted(word)}" for word in words)
+    raise ValueRefused(
+        f"{first.where}: '{shown(first.words[0])}' among its values would make the series TEXT{others}. If it stands "
+        f"for no value, pass {nulls}; to store strings, pass --types {quoted(f'{first.name}=TEXT')}. "
+        "Nothing was written"
+    )
+
+
+def _mixtures(surveys: Sequence[Survey], existing: Collection[str]) -> Collection[_Mixture]:
+    mixtures: dict[str, _Mixture] = {}
+    for survey in surveys:
+        layout = survey.reader.layout
+        for column, key, kinds in _detected(survey):
+            series = column.series_of(survey.reader.keys[key])
+            if series in existing:
+                continue
+            found = survey.columns[column]
+            name = series if len(survey.reader.keys) > 1 else column.heading
+            mixture = mixtures.setdefault(series, _Mixture(name))
+            without_words = type_for(kinds & ~kind.TEXT, layout.separator, layout.decimal)
+            mixture.is_text_anyway |= without_words == "TEXT" or bool(found.has_prose[key])
+            mixture.has_values |= bool(without_words)
+            mixture.has_mostly_values |= found.odd is not None
+            words = found.words.get(key, [])
+            if words and not mixture.words:
+                mixture.where = f"{layout.file}, column '{shown(column.heading)}'"
+                if name == series:
+                    mixture.where += f" of {path_text(series)}"
+                if found.odd and found.odd[1].strip() == words[0]:
+                    mixture.where += f", {survey.reader.table.unit} {found.odd[0]}"
+            mixture.words += [word for word in words if word not in mixture.words]
+    return mixtures.values()
+
+
+def _detected(survey: Survey) -> Iterator[tuple[ValueColumn, int, int]]:
+    """The column, the key and the kinds of each series whose type follows from its strings."""
+    if survey.reader.layout.form == TOOL:
+        return  # The tool marks strings by quotes, so they are meant as strings.
+    for column in survey.columns:
+        for key, kinds in enumerate(survey.kinds(column)):
+            if kinds and not column.declared and not given_type(survey, column, key):
+                yield column, key, kinds

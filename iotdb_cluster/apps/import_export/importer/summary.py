@@ -1,0 +1,117 @@
+"""Completes the layout of a file with what its survey has found: counts, types, notes and the first rows."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from iotdb_cluster.apps.import_export.binary_columns import as_digits
+from iotdb_cluster.apps.import_export.importer.cells import values as kind
+from iotdb_cluster.apps.import_export.importer.cells.values import Reading
+from iotdb_cluster.apps.import_export.importer.columns import Key, ValueColumn
+from iotdb_cluster.apps.import_export.importer.layout import Layout, listed, printable, shown
+from iotdb_cluster.apps.import_export.importer.overlaps import Repeats
+from iotdb_cluster.apps.import_export.importer.plausibility import example_of
+from iotdb_cluster.apps.import_export.importer.reader import Reader
+from iotdb_cluster.apps.import_export.importer.series_types import type_for, unit_count
+from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
+from iotdb_cluster.apps.import_export.importer.survey import Survey
+from iotdb_cluster.apps.import_export.importer.time_formats import zone_notes
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.paths import path_above
+from iotdb_cluster.types.wording import counted
+
+PREVIEW_ROWS = 5
+_PREVIEW_CHARACTERS = 200
+
+
+def summarise(survey: Survey) -> Layout:
+    """A copy of the reader's layout with everything filled in."""
+    reader = survey.reader
+    layout = replace(reader.layout, rows=survey.rows, has_local_times=reader.times.is_local, column_types={})
+    layout.notes = list(map(printable, layout.notes))
+    for column in survey.columns:
+        readings = reader.readings[column]
+        cases = {
+            (readings.distinct[at], kinds) for at, kinds in zip(readings.of_key, survey.kinds(column), strict=True)
+        }
+        layout.column_types[column.heading] = sorted({each.type_name for each, kinds in cases if each and kinds})
+        layout.notes += _notes(survey, column, cases)
+        if any(each and each.decimal == "," for each, _ in cases):
+            layout.decimal = ","
+    layout.decimal = layout.decimal or "."
+    layout.notes += zone_notes(layout)
+    if reader.fillers:
+        layout.notes.append(f"left out: {counted(reader.fillers, 'line')} with a comment, a title or headings")
+    if reader.times.hours.is_guessed:
+        earlier = "second" if reader.times.hours.is_descending else "first"
+        layout.notes.append(
+            "the rows of the hour that the clocks repeat are not in the order of time. Of two equal times, the "
+            f"{earlier} is taken as summer time, and so is a single one"
+        )
+    if survey.rows:
+        layout.first, layout.last = reader.time_text(survey.first), reader.time_text(survey.last)
+        devices = {reader.keys[key].device for key in survey.used_keys} - {""}
+        layout.devices, layout.below = len(devices), path_text(path_above(devices)) if devices else ""
+        layout.preview = _preview(reader)
+        if reader.times.has_numbers and 0 <= survey.first < 365 * reader.precision.per_day:
+            layout.notes.append(
+                "there are times in 1970. If the numbers have another unit, pass --time-format s, us or ns"
+            )
+    return layout
+
+
+def note_on_repeats(survey: Survey, repeats: Repeats) -> str:
+    if repeats.rows:
+        return f"a later row overwrites {counted(repeats.rows, 'row')}, such as {example_of(repeats, survey)}"
+    return f"repeated with the same value: {counted(repeats.points, 'point')}"
+
+
+def _notes(survey: Survey, column: ValueColumn, cases: set[tuple[Reading | None, int]]) -> Iterator[str]:
+    """Say why a column has a type that its user may not expect. `cases` has the reading and the kinds of its series."""
+    layout, found, name = survey.reader.layout, survey.columns[column], shown(column.heading)
+    texts = [kinds for each, kinds in cases if each == Reading("TEXT") and not column.given and not column.declared]
+    numbers = [kinds for kinds in texts if not kinds & (kind.TEXT | kind.BOOLEAN)]
+    numbers = [kinds for kinds in numbers if type_for(kinds, layout.separator, layout.decimal) == "TEXT"]
+    because = f"'{name}' is TEXT{' for some devices' if len(texts) < len(cases) else ''} because of"
+    if found.odd and texts:
+        yield (
+            f"{because} strings such as '{found.odd[1]}' in {survey.reader.table.unit} {found.odd[0]}. "
+            f"A series keeps its type, so for numbers, its first import needs --null for each of them, or "
+            f"--types '{name}=DOUBLE' --bad-rows FILE"
+        )
+    if any(unit_count(kinds) > 1 for kinds in numbers):
+        yield f"{because} its different units: {listed(found.units)}{' and none' if len(found.units) < 2 else ''}"
+    elif numbers:
+        is_code = any(kinds & (kind.ZEROS | kind.BEYOND_INT64) for kinds in numbers)
+        why = "leading zeros or very long numbers" if is_code else "its points and commas"
+        yield f"{because} {why}; --types '{name}=DOUBLE' makes numbers of it"
+    if any(each and each.has_unit for each, _ in cases):
+        yield f"the numbers of '{name}' are stored without their unit: {listed(found.units)}"
+    if (None, kind.MARK) in cases:
+        yield f"a series of '{name}' has only marks for no value, such as n/a; --types '{name}=TEXT' stores them"
+
+
+def _preview(reader: Reader) -> dict[str, list[Any]]:
+    """The first rows as strings. A gap is empty."""
+    rows = next(reader.rows(ignore_row), None)
+    if rows is None:
+        return {}
+    rows = rows.take(np.arange(min(PREVIEW_ROWS, len(rows.times))))
+    keys = [reader.keys[key] for key in rows.keys.tolist()]
+    columns = [("Time", list(map(reader.time_text, rows.times.tolist())))]
+    if reader.columns.devices:
+        columns.append(("Device", [path_text(key.device) for key in keys]))
+    if reader.columns.series:
+        columns.append(("Series", [path_text(key.measurement) for key in keys]))
+    cells = {column: [""] * len(keys) for column in reader.columns.measured}
+    for each in rows.values:
+        texts = as_digits(each.array).cast(pa.string()).fill_null("").to_pylist()
+        cells[each.column] = [a or b[:_PREVIEW_CHARACTERS] for a, b in zip(cells[each.column], texts, strict=True)]
+    columns += [(path_text(column.series_of(Key()).lstrip(".")), texts) for column, texts in cells.items()]
+    return {
+        "columns": [name for name, _ in columns],
+        "rows": [list(row) for row in zip(*(each for _, each in columns), strict=True)],
+    }

@@ -1,0 +1,141 @@
+"""One pass over a file that collects what the import must know before it writes."""
+
+from dataclasses import dataclass, field
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.import_export.importer.cells import values as kind
+from iotdb_cluster.apps.import_export.importer.cells.values import Kinds, cast_or_none, has, kinds_of, mask_of
+from iotdb_cluster.apps.import_export.importer.columns import ValueColumn
+from iotdb_cluster.apps.import_export.importer.layout import shown
+from iotdb_cluster.apps.import_export.importer.reader import Reader, Rows
+from iotdb_cluster.storage.columns.frames import Mask
+
+_USUAL = kind.NUMBERS | kind.BOOLEAN
+
+WORDS_MAX = 3
+_WORD_CHARACTERS_MAX = 40
+"""A series with more different strings, or with longer ones, has real text rather than marks for missing values."""
+
+
+@dataclass(slots=True)
+class ColumnSurvey:
+    kinds: Kinds = field(default_factory=lambda: np.zeros(0, np.uint64))
+    """For each key, the union of the kinds of its cells. In a column with a declared type, any value is `TEXT`."""
+    units: list[str] = field(default_factory=list)
+    odd: tuple[int, str] | None = None
+    """The line and the first string of a series that otherwise has mostly numbers or booleans."""
+    words: dict[int, list[str]] = field(default_factory=dict)
+    """By key: the strings that are neither numbers, booleans nor known marks. Complete unless the key `has_prose`."""
+    has_prose: Mask = field(default_factory=lambda: np.zeros(0, np.bool_))
+    """For each key, whether it has too many or too long strings for `words`."""
+    unclear: str = ""
+    """The first number that could have either decimal mark."""
+
+
+@dataclass(slots=True)
+class Survey:
+    reader: Reader
+    columns: dict[ValueColumn, ColumnSurvey] = field(init=False)
+    rows: int = 0
+    first: int = 2**63 - 1
+    """The earliest time."""
+    last: int = -(2**63)
+    used_keys: set[int] = field(default_factory=set)
+    key_changes: int = 0
+    """How often a row has another key than the row before."""
+    steps: NDArray[np.int64] = field(default_factory=lambda: np.zeros(2, np.int64))
+    """How often the time goes forward and back from a row to the next one with the same key."""
+    _before: tuple[int, int] | None = None
+
+    def __post_init__(self) -> None:
+        self.columns = {column: ColumnSurvey() for column in self.reader.columns.measured}
+
+    @property
+    def turns(self) -> int:
+        """The number of steps against the order of the file."""
+        return int(self.steps.min())
+
+    def take(self, rows: Rows) -> None:
+        self.rows += len(rows.times)
+        self.first, self.last = min(self.first, int(rows.times.min())), max(self.last, int(rows.times.max()))
+        time, key = self._before or (rows.times[0], rows.keys[0])
+        self._before = rows.times[-1], rows.keys[-1]
+        is_same = np.diff(rows.keys, prepend=key) == 0
+        steps = np.diff(rows.times, prepend=time)[is_same]
+        self.key_changes += len(is_same) - len(steps)
+        self.steps += [np.count_nonzero(steps > 0), np.count_nonzero(steps < 0)]
+        keys = np.flatnonzero(np.bincount(rows.keys))
+        self.used_keys.update(keys.tolist())
+        for column, found in self.columns.items():
+            self._cover_keys(found)
+            self._take_cells(rows, keys, column, found)
+
+    def kinds(self, column: ValueColumn) -> list[int]:
+        """For each key of the reader, the union of the kinds of its cells in a column."""
+        self._cover_keys(self.columns[column])
+        return list(self.columns[column].kinds.tolist())
+
+    def _cover_keys(self, found: ColumnSurvey) -> None:
+        if missing := len(self.reader.keys) - len(found.kinds):
+            found.kinds = np.pad(found.kinds, (0, missing))
+            found.has_prose = np.pad(found.has_prose, (0, missing))
+
+    def _take_cells(self, rows: Rows, keys: NDArray[np.intp], column: ValueColumn, found: ColumnSurvey) -> None:
+        cells, before = rows.cells(column), found.kinds.copy()
+        if column.declared and not (cells.type == pa.string() and column.declared == "TEXT"):
+            found.kinds[rows.keys[mask_of(cells.is_valid())]] = kind.TEXT
+            return
+        # Most columns show all that they are in their first batch.
+        is_text_so_far = has(before[keys], kind.TEXT).all() and not has(before[keys], _USUAL).any()
+        if is_text_so_far and not column.given and _has_no_new_words(cells, keys, found):
+            return
+        is_decimal = has(before[keys], kind.POINT).all() and has(before[keys], kind.NO_UNIT).all()
+        if is_decimal and cast_or_none(cells, pa.float64()) is not None:
+            return
+        kinds = kinds_of(cells, self.reader.layout.no_value, found.units)
+        if len(keys) == 1:
+            found.kinds[keys] |= np.bitwise_or.reduce(kinds)
+        else:
+            np.bitwise_or.at(found.kinds, rows.keys, kinds)
+        if not found.unclear and len(unclear := np.flatnonzero(has(kinds, kind.MAYBE_POINT | kind.MAYBE_COMMA))):
+            found.unclear = shown(str(cells[unclear[0]]).strip())
+        is_text = has(kinds, kind.TEXT)
+        _take_words(cells, rows.keys, is_text, found)
+        if found.odd is None and is_text.any():
+            usual, texts = (np.bincount(rows.keys, each, len(before)) for each in (has(kinds, _USUAL), is_text))
+            is_mostly_usual = ((usual >= texts) | has(before, _USUAL)) & ~has(before, kind.TEXT)
+            if len(odd := np.flatnonzero(is_text & is_mostly_usual[rows.keys])):
+                found.odd = rows.batch.record(rows.places[odd[0]])[0], shown(str(cells[odd[0]]))
+
+
+def _has_no_new_words(cells: pa.Array, keys: NDArray[np.intp], found: ColumnSurvey) -> bool:
+    """True if a batch cannot change what is known about the words of its keys. False also if that is costly to tell."""
+    if found.has_prose[keys].all():
+        return True
+    if len(keys) > 1:
+        return False
+    known = pa.array(found.words.get(int(keys[0]), []), pa.string())
+    return bool(pc.all(pc.is_in(cells.drop_null().unique(), value_set=known), min_count=0).as_py())
+
+
+def _take_words(cells: pa.Array, keys: NDArray[np.intp], is_text: Mask, found: ColumnSurvey) -> None:
+    """Add the strings of a batch to the words of their keys. `keys` has the key of each cell."""
+    rows = np.flatnonzero(is_text & ~found.has_prose[keys])
+    if not len(rows):
+        return
+    texts = pc.utf8_trim_whitespace(cells.take(rows)).dictionary_encode()
+    pairs = np.unique(keys[rows] * len(texts.dictionary) + texts.indices.to_numpy())
+    pair_keys, codes = np.divmod(pairs, len(texts.dictionary))
+    is_long = pc.utf8_length(texts.dictionary).to_numpy() > _WORD_CHARACTERS_MAX
+    found.has_prose[pair_keys[is_long[codes]]] = True
+    found.has_prose |= np.bincount(pair_keys, minlength=len(found.has_prose)) > WORDS_MAX
+    is_word = ~found.has_prose[pair_keys]
+    for key, word in zip(pair_keys[is_word].tolist(), texts.dictionary.take(codes[is_word]).to_pylist(), strict=True):
+        words = found.words.setdefault(key, [])
+        if word not in words:
+            words.append(word)
+            found.has_prose[key] = len(words) > WORDS_MAX

@@ -1,0 +1,231 @@
+"""Finds the format and the zone of the times of a file, and makes a reader for them."""
+
+import re
+import shlex
+import zoneinfo
+from collections.abc import Sequence
+from datetime import UTC, datetime, tzinfo
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.import_export.importer.cells.dates import (
+    ORDERS,
+    PERIODS,
+    ZONE_HOURS,
+    order_of,
+)
+from iotdb_cluster.apps.import_export.importer.cells.time_patterns import has_day, has_year
+from iotdb_cluster.apps.import_export.importer.cells.times import (
+    ELAPSED_UNITS_NS,
+    EXCEL,
+    UNITS,
+    TimeReader,
+    as_texts,
+    is_pattern,
+    unit_of,
+)
+from iotdb_cluster.apps.import_export.importer.cells.times_of_day import likely_steps
+from iotdb_cluster.apps.import_export.importer.layout import Layout, printable, shown
+from iotdb_cluster.apps.import_export.importer.sources.table import Table, ignore_row
+from iotdb_cluster.apps.import_export.importer.time_columns import (
+    COMPACT_CLOCK_NAME,
+    LOOKED_AT,
+    TIME_WORD,
+    Content,
+    are_excel_days,
+    content_of,
+    day_of_year_pattern,
+    first_texts,
+    numbers_in,
+    time_places,
+)
+from iotdb_cluster.client.tables.local_times import RepeatedHours
+from iotdb_cluster.errors import RequestError, ValueRefused
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.time_zones import normalised, zone_of
+
+_ELAPSED_UNIT = re.compile(
+    r"(?<![^\W_])(?:(?P<ms>ms|msec|millis\w*)|(?P<us>[uµμ]s|micros\w*)|(?P<ns>ns|nanos\w*)|(?P<min>min|minutes?)"
+    r"|(?P<h>h|hrs?|hours?))(?![^\W_])",
+    re.IGNORECASE,
+)
+_WRITTEN_ORDER = {"dmy": r"dd\W?mm\W?(yy|jj)", "mdy": r"mm\W?dd\W?yy", "ymd": r"yy\W?mm\W?dd"}
+_OFFSET = re.compile(r"(?<![a-z])(?:UTC|GMT)(?![a-z])(?: ?([-+−]) ?(\d\d?)(?::?(\d\d))?)?", re.IGNORECASE)
+_UNCLEAR_ZONES = ("CST", "IST", "BST", "AST")
+
+
+def find_times(layout: Layout, table: Table, sample: Sequence[pa.Array], zone: str) -> None:
+    """Fill in the columns, format and zone of the times. `zone` is the default. Raises `ValueRefused` if in doubt."""
+    given = [layout.place_of(name, "--time-column") for name in layout.time_columns]
+    places = given or time_places(layout, sample)
+    layout.time_columns = [layout.name_of(place) for place in places]
+    heading = " ".join(layout.headings[place] for place in places)
+    layout.time_zone = normalised(
+        layout.time_zone or _zone_in(heading, _exact_zone(layout.zone_above) or zone, layout.file)
+    )
+    if not given and sample:
+        _check_only_time(layout, places, sample)
+    if any(
+        pa.types.is_nested(sample[place].type) or pa.types.is_binary(sample[place].type) for place in places if sample
+    ):
+        raise ValueRefused(f"{layout.file}, column '{shown(heading)}': has no times; pass another --time-column")
+    if layout.start_time:
+        _find_use_of_start(layout, heading, [sample[place] for place in places] if sample else [])
+        if not (given or layout.has_only_clock or TIME_WORD.search(heading)):
+            layout.notes.append(f"'{shown(heading)}' is read as the time since the start; see --time-column")
+        return
+    if sample and not layout.time_format:
+        layout.time_format = day_of_year_pattern(places, layout.headings, sample)
+    _check_format(layout)
+    if layout.time_format or not sample or (len(places) == 1 and pa.types.is_temporal(sample[places[0]].type)):
+        return
+    texts = as_texts(time_cells(layout, sample))
+    if any(pc.any(pc.match_substring_regex(texts[:LOOKED_AT], pattern)).as_py() for pattern in PERIODS):
+        layout.notes.append("the times are periods; each row is stored at the start of its period")
+    numbers = numbers_in(first_texts(texts))
+    content = content_of(texts, heading)
+    if content is Content.CLOCK:
+        raise ValueRefused(
+            f"{layout.file}, column '{shown(heading)}': has times of day but no date. If another column has the date, "
+            "pass --time-column twice. Otherwise pass the date of the first row, as in --start-time 2024-03-14"
+        )
+    if numbers and content not in (Content.MOMENT, Content.DATE):
+        layout.time_format = EXCEL if are_excel_days(numbers, heading) else unit_of(numbers[0])
+        return
+    pieces = (as_texts(time_cells(layout, batch.columns)) for batch in table.batches(ignore_row))
+    written = (order for order, pattern in _WRITTEN_ORDER.items() if re.search(pattern, heading, re.IGNORECASE))
+    try:
+        layout.time_format = next(written, "") or order_of(pieces)
+    except ValueRefused as error:
+        raise ValueRefused(f"{layout.file}, column '{shown(heading)}': {error.message}") from error
+
+
+def time_reader(layout: Layout, zone: tzinfo, precision: Precision, *, is_descending: bool = False) -> TimeReader:
+    """A reader for the times of a file whose layout is complete; raises `ValueRefused`."""
+    reader = TimeReader(zone, layout.time_format, precision, RepeatedHours(is_descending), year=layout.year)
+    if layout.start_time:
+        start = TimeReader(zone, "ymd", precision)
+        times, bad = start.read(pa.array([printable(layout.start_time)]))
+        if bad[0] or start.has_numbers or not re.search(r"\d{4}", layout.start_time):
+            raise ValueRefused(f"--start-time '{shown(layout.start_time)}': pass a time such as '2024-03-14 10:00:00'")
+        if layout.has_only_clock:
+            reader.first_day = datetime.fromtimestamp(int(times[0]) // precision.per_second, zone).date()
+        else:
+            reader.start = int(times[0])
+            reader.is_local = start.is_local
+    return reader
+
+
+def time_cells(layout: Layout, columns: Sequence[pa.Array]) -> list[pa.Array]:
+    """The time columns among all columns. A clock under a heading such as `hhmm` gets its leading zeros."""
+    places = [layout.place_of(name, "--time-column") for name in layout.time_columns]
+    cells = [columns[place] for place in places]
+    compact = COMPACT_CLOCK_NAME.search(layout.headings[places[-1]])
+    if compact and len(cells) > 1:
+        clock = pc.utf8_trim_whitespace(as_texts(cells[-1:]))
+        cells[-1] = pc.if_else(pc.equal(clock, ""), None, pc.utf8_lpad(clock, 6 if compact["seconds"] else 4, "0"))
+    return cells
+
+
+def is_descending(layout: Layout, sample: Sequence[pa.Array]) -> bool:
+    """True if the first times of a file mostly go back."""
+    if not sample:
+        return False
+    times, bad = time_reader(layout, UTC, Precision.MS).read_columns(time_cells(layout, sample))
+    steps = np.diff(times[~bad])
+    if layout.has_only_clock and len(steps) > 1:
+        steps = likely_steps(steps)
+    return (int(np.sign(steps).sum()), int(steps.sum())) < (0, 0)
+
+
+def _check_format(layout: Layout) -> None:
+    """Raise `ValueRefused` unless the format, with the year, gives whole dates."""
+    form = layout.time_format
+    option = f"--time-format '{shown(form)}'"
+    if is_pattern(form) and "%" not in form:
+        known = ", ".join([*ORDERS, *UNITS, EXCEL])
+        raise ValueRefused(f"--time-format {shown(form)}: pass one of {known}, or codes such as %d.%m.%Y")
+    lacks_year = is_pattern(form) and not has_year(form)
+    if lacks_year and not has_day(form):
+        raise ValueRefused(f"{option}: has no date. If another column has the date, pass --time-column twice")
+    if lacks_year and not layout.year:
+        raise ValueRefused(f"{option}: has no year; pass --year with the year of the first row")
+    if layout.year and not lacks_year:
+        raise ValueRefused("--year is for times without a year; pass their --time-format, such as '%d %b %H:%M'")
+
+
+def _check_only_time(layout: Layout, places: Sequence[int], sample: Sequence[pa.Array]) -> None:
+    """Raise `ValueRefused` for a file such as `Time,a,Time,b`, in which `b` has other times than `a`."""
+    first, heading = places[0], layout.headings[places[0]]
+    skipped = [layout.place_of(name, "--skip-column") for name in layout.skip_columns]
+    for place, other in enumerate(layout.headings):
+        is_twin = heading != "" and other == heading and place not in (*places, *skipped)
+        if is_twin and not sample[place].equals(sample[first]):
+            raise ValueRefused(
+                f"{layout.file}: has several columns '{shown(heading)}' with different times. Import one at a time: "
+                f"pass --time-column {shlex.quote(layout.number_of(first))}, and --skip-column for the other times "
+                "and their values"
+            )
+
+
+def _find_use_of_start(layout: Layout, heading: str, columns: Sequence[pa.Array]) -> None:
+    """The start is the date of times of day, or the moment from which numbers count."""
+    layout.has_only_clock = len(columns) == 1 and content_of(columns[0], heading) is Content.CLOCK
+    if not layout.has_only_clock:
+        _find_elapsed_unit(layout, heading, columns)
+        return
+    # With either of these, the user may mean durations, such as 00:05 after a start at 10:00.
+    if ":" in layout.start_time or layout.time_format:
+        raise ValueRefused(
+            f"{layout.file}, column '{shown(heading)}': has times of day. Pass only a date as --start-time, and no "
+            "--time-format; or pass a --time-column of numbers that count from the start"
+        )
+    layout.notes.append("the times have no date; a step back by more than an hour begins another day")
+
+
+def _find_elapsed_unit(layout: Layout, heading: str, columns: Sequence[pa.Array]) -> None:
+    """Fill in the unit of numbers that count from a start: the given one, that in the heading, or seconds."""
+    if len(columns) > 1 or any(pa.types.is_temporal(each.type) for each in columns):
+        raise ValueRefused(f"--start-time needs one --time-column of numbers, not '{shown(heading)}'")
+    written = _ELAPSED_UNIT.search(heading)
+    layout.time_format = layout.time_format or (written and written.lastgroup) or "s"
+    if layout.time_format not in ELAPSED_UNITS_NS:
+        units = ", ".join(ELAPSED_UNITS_NS)
+        raise ValueRefused(f"--time-format {shown(layout.time_format)}: with --start-time, pass one of {units}")
+
+
+def zone_notes(layout: Layout) -> list[str]:
+    """A note if local times are not read in the zone that the lines above the table state."""
+    if not layout.zone_above or not layout.has_local_times or _exact_zone(layout.zone_above) == layout.time_zone:
+        return []
+    stated = f"the file states the zone '{layout.zone_above}'"
+    return [f"{stated}, and its times are read in {layout.time_zone}; --time-zone chooses another one"]
+
+
+def _exact_zone(stated: str) -> str:
+    """Empty unless the text is only a place or an offset. `CET` and `(UTC+01:00) Berlin` leave summer time open."""
+    if "/" not in stated and not _OFFSET.fullmatch(stated) and not re.fullmatch(r"[-+]\d\d:?\d\d", stated):
+        return ""
+    try:
+        return normalised(stated.replace(" ", ""))
+    except RequestError:
+        return ""
+
+
+def _zone_in(heading: str, default: str, file: str) -> str:
+    """The zone that a heading names, as in `Time (UTC)` or `Date Time, GMT-05:00`."""
+    if found := _OFFSET.search(heading):
+        return f"{'+' if found[1] == '+' else '-'}{int(found[2]):02}:{found[3] or '00'}" if found[1] else "UTC"
+    for name in re.findall(r"[A-Z][a-z]+/[A-Za-z_/]+", heading):
+        if name in zoneinfo.available_timezones():
+            return str(name)
+    own = {datetime(datetime.now(UTC).year, month, 1, tzinfo=zone_of(default)).tzname() for month in (1, 7)}
+    names = re.findall(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z])", heading)
+    names = [name for name in names if name in ZONE_HOURS or name in _UNCLEAR_ZONES]
+    if not names or names[0] in own:
+        return default
+    if len(names) > 1 or names[0] in _UNCLEAR_ZONES:
+        raise ValueRefused(f"{file}: '{shown(heading)}' does not say exactly which zone it means; pass --time-zone")
+    return f"{ZONE_HOURS[names[0]]:+03}:00"

@@ -1,0 +1,349 @@
+"""Parses InfluxDB's line protocol.
+
+A line is `measurement,tag=value field=1.5,other=2i 1600000000000000000`. This module finds the three parts of each
+line, and `values` parses the fields of all lines together. Only unusual lines need regular expressions. If all lines of
+a batch are regular, `regular_lines` finds their parts instead, which is faster and gives the same batch.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.line_protocol.regular_lines import regular_lines
+from iotdb_cluster.apps.line_protocol.values import HIDDEN, INT64, LineRefused, offsets_in, shown, values_of
+from iotdb_cluster.client.tables.mixed_rows import MixedRows
+from iotdb_cluster.storage.columns.mistaken_units import mistaken_units
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.precision import Precision, wrong_unit
+
+PRECISIONS = {
+    "ns": 1, "n": 1, "us": 10**3, "u": 10**3, "µ": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3_600 * 10**9,
+    "nanosecond": 1, "microsecond": 10**3, "millisecond": 10**6, "second": 10**9, "auto": 1,
+}  # fmt: skip
+"""The units of times, in nanoseconds. For `auto`, `_guessed_ns` converts each time to nanoseconds first."""
+
+BATCH_CHARACTERS = 2 * 1024 * 1024
+"""Parsing takes many times the memory of the lines. So a large body becomes several batches."""
+_TIME_MAX_DIGITS = 30
+_GUESSED_UNITS_NS = (10**9, 10**6, 10**3)
+_GUESSED_MAX_NS = 5 * 10**18
+
+# A backslash escapes a comma, a space and an equals sign. Before any other character it is a plain backslash.
+# `++` is possessive: backtracking in a line of megabytes would need gigabytes of memory.
+_WORD = r"(?:[^,= \n\\]++|\\[,= ]?+)++"
+_ESCAPED = re.compile(r"\\([,= ])")
+_ESCAPED_IN_TEXT = re.compile(r'\\(["\\])')
+_TAG = re.compile(rf",({_WORD})=({_WORD})")
+_MEASUREMENT = re.compile(r"(?:[^, \n\\]++|\\[,= ]?+)++")
+_HEAD = re.compile(r"(?:[^ \n\\]++|\\[,= ]?+)++")
+_FIELD = re.compile(rf'({_WORD})=("(?:[^"\\]++|\\.)*+"|[^",= \r\n]++)', re.DOTALL)
+_SPACES = re.compile(" *")
+_TIME = re.compile(r"(?: +(-?[0-9]+))? *\r?(?=\n|\Z)")
+_NOT_UTF8 = re.compile("[\udc80-\udcff]")
+
+
+class Head(NamedTuple):
+    """The first part of a line: its measurement and its tags, sorted by key."""
+
+    measurement: str
+    tag_keys: tuple[str, ...]
+    tag_values: tuple[str, ...]
+
+
+_HEADS: BoundedCache[str, Head] = BoundedCache(64 * 1024 * 1024)
+"""A collector sends the same heads in each batch. The limit is in bytes."""
+_BYTES_PER_TAG = 130
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """Consecutive lines of a body. Line numbers count from 1."""
+
+    rows: MixedRows
+    """The lines that have values. In place of its device, each row has its head as written: see `head_of`."""
+    line_numbers: Sequence[int]
+    """Of each row."""
+    refused: dict[int, str]
+    """Why a line, or a field of it, can never be written, by line number."""
+    line_count: int
+    """Without comments and empty lines."""
+
+
+_Line = tuple[int, str, str, str]
+"""Number, head, fields and time. The fields have a single `"` for each string, and `HIDDEN` separators in names."""
+
+
+@dataclass(slots=True)
+class _Split:
+    end: int
+    next_number: int
+    lines: list[_Line] = field(default_factory=list)
+    texts: list[str] = field(default_factory=list)
+    refused: dict[int, str] = field(default_factory=dict)
+
+
+class _TimeRules(NamedTuple):
+    """The arguments of `parse` that concern times."""
+
+    precision: str
+    now_ns: int
+    cluster: Precision
+    recent_ns: int | None
+
+    def refusals(self, times_ns: NDArray[np.int64]) -> dict[int, str]:
+        """The reasons of the rows whose time is in a coarser unit than `precision`."""
+        if self.recent_ns is None or self.precision == "auto":
+            return {}
+        unit_ns = PRECISIONS[self.precision]
+        sent = times_ns // unit_ns
+        return {
+            row: f"the time {sent[row]} is in January 1970 with precision={self.precision}: set precision={unit}"
+            for row, unit in mistaken_units(sent, unit_ns, self.cluster, self.recent_ns).items()
+        }
+
+
+def parse(
+    body: bytes, precision: str, now_ns: int, cluster: Precision = Precision.MS, *, recent_ns: int | None = None
+) -> Iterator[Batch]:
+    """Parse all lines of `body`. A malformed line does not affect the others.
+
+    `precision` is the unit of their times, one of `PRECISIONS`. The result has times in the unit of the `cluster`.
+    A line without a time gets `now_ns`. With `recent_ns`, the present time, lines with `mistaken_units` are refused.
+    """
+    rules = _TimeRules(precision, now_ns, cluster, recent_ns)
+    at, number = 0, 1
+    while at < len(body):
+        end = body.find(b"\n", at + BATCH_CHARACTERS) + 1 or len(body)
+        batch = _regular_batch(body[at:end], number, rules)
+        if batch is None:
+            yield from _parse_any(body[at:], number, rules)
+            return
+        yield batch
+        at, number = end, number + batch.line_count
+
+
+def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
+    """Parse lines, of which the first has this number. None unless all are regular, with valid heads and times."""
+    lines = regular_lines(text if text.endswith(b"\n") else text + b"\n")
+    if lines is None or not _are_heads(lines.heads):
+        return None
+    unit_ns = PRECISIONS[rules.precision]
+    if int(lines.times.max()) * unit_ns not in INT64:
+        return None
+    times_ns = lines.times * (_guessed_units_ns(lines.times) if rules.precision == "auto" else unit_ns)
+    if rules.refusals(times_ns):
+        return None
+    values, numbers = values_of(lines.fields, rules.cluster), range(number, number + len(times_ns))
+    times = times_ns // (10**9 // rules.cluster.per_second)
+    rows = MixedRows(lines.heads, times, values.shapes, values.shape_of, values.starts, values.numbers, ())
+    refused = {numbers[row]: reason for row, reason in values.refused.items()}
+    return _only_written(Batch(rows, numbers, refused, len(numbers)), ())
+
+
+def _are_heads(texts: Sequence[str]) -> bool:
+    try:
+        return all(map(_HEADS.get, texts)) or all(map(head_of, texts))
+    except LineRefused:
+        return False
+
+
+def _parse_any(body: bytes, number: int, rules: _TimeRules) -> Iterator[Batch]:
+    """Parse any lines, of which the first has this number."""
+    # Bytes that are not UTF-8 become surrogates. `_split` refuses only the lines that contain them.
+    text = body.decode(errors="surrogateescape")
+    is_utf8 = text.isascii() or not _NOT_UTF8.search(text)
+    at = 0
+    while at < len(text):
+        split = _split(text, at, number, is_utf8=is_utf8, careful=False)
+        batch = _batch(split, rules)
+        if batch is None:
+            split = _split(text, at, number, is_utf8=is_utf8, careful=True)
+            batch = _batch(split, rules)
+            assert batch is not None, "the full parser passes on only lists of name=value"
+        yield batch
+        at, number = split.end, split.next_number
+
+
+def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
+    """None if a line that seemed simple is malformed."""
+    count, refused = len(split.lines) + len(split.refused), split.refused
+    if not split.lines:
+        nothing = np.empty(0, np.int64)
+        return Batch(MixedRows((), nothing, (), nothing, nothing, nothing, ()), (), refused, count)
+    numbers, heads, fields, time_texts = zip(*split.lines, strict=True)
+    offsets = offsets_in(fields)
+    if offsets is None:
+        return None
+    values = values_of(offsets, rules.cluster)
+    refused |= {numbers[row]: reason for row, reason in values.refused.items()}
+    times_ns = _times_ns(time_texts, rules.precision, rules.now_ns)
+    out_of_range: list[int] = []
+    if min(times_ns) not in INT64 or max(times_ns) not in INT64:
+        out_of_range = [row for row, time in enumerate(times_ns) if time not in INT64]
+        for row in out_of_range:
+            advice = wrong_unit(int(time_texts[row]), f"precision={rules.precision}")
+            refused[numbers[row]] = f"{advice}: set the parameter precision to the unit of your times"
+            times_ns[row] = 0
+    exact_times = np.array(times_ns, np.int64)
+    too_early = rules.refusals(exact_times)
+    refused |= {numbers[row]: reason for row, reason in too_early.items()}
+    times = exact_times // (10**9 // rules.cluster.per_second)
+    texts = [text.encode() for text in split.texts]
+    rows = MixedRows(heads, times, values.shapes, values.shape_of, values.starts, values.numbers, texts)
+    return _only_written(Batch(rows, numbers, refused, count), [*out_of_range, *too_early])
+
+
+def _only_written(batch: Batch, left_out: Sequence[int]) -> Batch:
+    """Remove the rows without a value, and those at the positions `left_out`."""
+    rows = batch.rows
+    if all(rows.shapes) and not left_out:
+        return batch
+    is_written = np.array(list(map(bool, rows.shapes)))[rows.shape_of]
+    is_written[list(left_out)] = False
+    kept = is_written.nonzero()[0]
+    return Batch(rows.take(kept), [batch.line_numbers[row] for row in kept.tolist()], batch.refused, batch.line_count)
+
+
+def _split(text: str, at: int, number: int, *, is_utf8: bool, careful: bool) -> _Split:
+    """Split the lines of one batch, from `at` on. Without `careful`, the fields of simple lines are not checked."""
+    stop = text.find("\n", at + BATCH_CHARACTERS)
+    found = _Split(at, number)
+    begin = at
+    for line in text[at : None if stop < 0 else stop].split("\n"):
+        begun_at, begin = begin, begin + len(line) + 1
+        if begun_at < found.end:
+            continue  # The line before has a string with line breaks.
+        number = found.next_number
+        found.end, found.next_number = begin, number + 1
+        if (line[:1] <= "#" or line[0].isspace()) and line.lstrip()[:1] in ("", "#"):
+            continue
+        try:
+            if not is_utf8 and _NOT_UTF8.search(line):
+                raise LineRefused("is not UTF-8")
+            if careful or not _add_simple(found, line.removesuffix("\r"), number):
+                _add_full(found, text, begun_at, number)
+        except LineRefused as refusal:
+            found.refused[number] = f"'{shown(line.rstrip())}': {refusal}"
+    return found
+
+
+def _add_simple(found: _Split, line: str, number: int) -> bool:
+    """Add a line without escapes. This is the fast path for nearly all lines; False means that it does not apply."""
+    if "\\" in line or "\r" in line:
+        return False
+    texts: Sequence[str] = ()
+    if '"' in line:
+        parts = line.split('"')
+        if not len(parts) % 2:
+            return False
+        line, texts = '"'.join(parts[::2]), parts[1::2]
+    head, _, rest = line.partition(" ")
+    fields, _, time = rest.partition(" ")
+    if not fields or (texts and fields.count('="') != len(texts)):
+        return False
+    if time and not (time.isdecimal() and time.isascii() and len(time) <= _TIME_MAX_DIGITS):
+        return False
+    if _HEADS.get(head) is None:
+        head_of(head)
+    found.lines.append((number, head, fields, time))
+    found.texts += texts
+    return True
+
+
+def _add_full(found: _Split, text: str, at: int, number: int) -> None:
+    """Add any valid line that begins at `at`. A string may contain line breaks, so only this finds the line's end."""
+    begun_at = at
+    head = _HEAD.match(text, _after_spaces(text, at))
+    if head is None:
+        raise LineRefused("does not begin with a measurement")
+    at = head.end()
+    if text[at : at + 1] != " ":
+        raise LineRefused("has no fields: after measurement and tags come a space and name=value")
+    at = _after_spaces(text, at)
+    fields, texts = [], []
+    while True:
+        pair = _FIELD.match(text, at)
+        if pair is None:
+            raise LineRefused(f"a field is name=value, not '{_rest(text, at)}'")
+        value, at = pair[2], pair.end()
+        if value[0] == '"':
+            texts.append(_ESCAPED_IN_TEXT.sub(r"\1", value[1:-1]))
+            value = '"'
+        fields.append(f"{_unescaped(pair[1]).translate(HIDDEN)}={value}")
+        if text[at : at + 1] != ",":
+            break
+        at += 1
+    time = _TIME.match(text, at)
+    if time is None and text[at] != " ":
+        raise LineRefused(f"'{_rest(text, at)}' follows a value: separate fields by commas")
+    if time is None or len(time[1] or "") > _TIME_MAX_DIGITS:
+        raise LineRefused(f"'{_rest(text, at + 1)}' is not a time: a time is a whole number of 64 bits")
+    if texts and _NOT_UTF8.search(text, begun_at, at):
+        raise LineRefused("is not UTF-8")
+    head_of(head[0])
+    found.lines.append((number, head[0], ",".join(fields), time[1] or ""))
+    found.texts += texts
+    found.end = time.end() + 1
+    found.next_number += text.count("\n", begun_at, time.end())
+
+
+def _after_spaces(text: str, at: int) -> int:
+    spaces = _SPACES.match(text, at)
+    return at if spaces is None else spaces.end()
+
+
+def _rest(text: str, at: int) -> str:
+    """The rest of the line, shortened for a message. The slice avoids a copy of a long body."""
+    return shown(text[at : at + 1_000].partition("\n")[0])
+
+
+def head_of(text: str) -> Head:
+    """Parse measurement and tags; raises `LineRefused`."""
+    if (known := _HEADS.get(text)) is not None:
+        return known
+    measurement = _MEASUREMENT.match(text)
+    if measurement is None:
+        raise LineRefused("does not begin with a measurement")
+    at = measurement.end()
+    tags: dict[str, str] = {}
+    while at < len(text):
+        tag = _TAG.match(text, at)
+        if tag is None:
+            raise LineRefused(f"a tag is ,key=value, not '{shown(text[at:])}'")
+        key = _unescaped(tag[1])
+        if key in tags:
+            raise LineRefused(f"has the tag '{shown(key)}' twice")
+        tags[key] = _unescaped(tag[2])
+        at = tag.end()
+    keys = tuple(sorted(tags))
+    head = Head(_unescaped(measurement[0]), keys, tuple(tags[key] for key in keys))
+    return _HEADS.put(text, head, 2 * text.__sizeof__() + _BYTES_PER_TAG * (2 + len(keys)))
+
+
+def _unescaped(text: str) -> str:
+    return _ESCAPED.sub(r"\1", text) if "\\" in text else text
+
+
+def _times_ns(texts: Sequence[str], precision: str, now_ns: int) -> list[int]:
+    """A line without a time has that of its arrival."""
+    if precision == "auto":
+        return [_guessed_ns(int(text)) if text else now_ns for text in texts]
+    unit_ns = PRECISIONS[precision]
+    return [int(text) * unit_ns if text else now_ns for text in texts]
+
+
+def _guessed_ns(time: int) -> int:
+    """Convert a time to nanoseconds. Its size tells its unit, as in InfluxDB 3: below 5e9, it is in seconds."""
+    for unit_ns in _GUESSED_UNITS_NS:
+        if abs(time) * unit_ns < _GUESSED_MAX_NS:
+            return time * unit_ns
+    return time
+
+
+def _guessed_units_ns(times: NDArray[np.int64]) -> NDArray[np.int64]:
+    """The units that `_guessed_ns` chooses for positive times."""
+    return np.select([times < _GUESSED_MAX_NS // unit_ns for unit_ns in _GUESSED_UNITS_NS], _GUESSED_UNITS_NS, 1)

@@ -1,0 +1,157 @@
+"""Chooses the device of a line, such that different series of InfluxDB never share a path.
+
+A device path has the tag values only: `m,host=a` and `m,zone=a` would both be `root.db.m.a`. So the first set of tag
+keys of each size owns the plain path. The paths of other sets contain their keys: `root.db.m,zone.a`. The cluster
+stores the owners, so all gateways choose the same paths.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise, repeat
+from typing import cast
+
+import structlog
+
+from iotdb_cluster.apps.line_protocol.parser import Head, head_of
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.paths import ROOT, check_device, node_of
+from iotdb_cluster.types.tag_paths import keyed_name, reserved_name
+
+log = structlog.get_logger()
+
+DEFAULT_POLICIES = ("", "autogen", "default")
+POLICY_SIGN = "@"
+"""The policy `raw` of the database `plant` is the database `plant@raw`."""
+
+_CACHE_BYTES = 64 * 1024 * 1024
+_BYTES_PER_ENTRY = 300
+
+_Owners = Mapping[tuple[str, int], tuple[str, ...]]
+"""The tag keys that own a plain path, by that path and their number."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Database:
+    """What the cluster last said about a database."""
+
+    path: str
+    version: int
+    owners: _Owners
+    stamp: object = field(default_factory=object)
+    """Cached devices are right while the database keeps this object."""
+
+    def devices_of(self, head: Head) -> list[str]:
+        """The possible devices of a line, the best one first."""
+        measurement, keys, values = head
+        plain, keyed = measurement, keyed_name(measurement, keys)
+        names = [plain] if not keys or self.owner(plain, keys) == keys else []
+        # Earlier releases let a measurement with a comma own a plain path.
+        names += [keyed] if keys and self.owner(keyed, keys) is None else []
+        below = "".join([f".{node_of(value)}" for value in values])
+        return [f"{self.path}.{node_of(name)}{below}" for name in (*names, reserved_name(measurement, keys))]
+
+    def owner(self, measurement: str, keys: Sequence[str]) -> tuple[str, ...] | None:
+        return self.owners.get((f"{self.path}.{node_of(measurement)}", len(keys)))
+
+
+class DevicePaths:
+    """Caches owners and devices. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self._databases: BoundedCache[str, _Database] = BoundedCache(_CACHE_BYTES)
+        self._devices: BoundedCache[tuple[object, str], str] = BoundedCache(_CACHE_BYTES)
+        self._warned: BoundedCache[tuple[str, str], bool] = BoundedCache(_CACHE_BYTES // 64)
+
+    def database_path(self, session: Session, database: str, policy: str = "") -> str:
+        """Where the lines of a retention policy go; raises `PathIllegal` for a name that no database can have."""
+        path, own = (f"{ROOT}.{node_of(name)}" for name in (database, f"{database}{POLICY_SIGN}{policy}"))
+        check_device(path)
+        if policy in DEFAULT_POLICIES:
+            return path
+        check_device(own)
+        if session.claim_tag_keys(path, (), self._cached(path).version).separatesPolicies:
+            return own
+        if not self._warned.get((database, policy)):
+            self._warned.put((database, policy), True, own.__sizeof__() + _BYTES_PER_ENTRY)
+            advice = "an earlier release made this database, so its policies share their series: use one database each"
+            log.warning("retention_policy_ignored", database=database, policy=policy, reason=advice)
+        return path
+
+    def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
+        """The device of each line in the database at `path`, and the errors of the heads that have none."""
+        database = self._cached(path)
+        if any("," in head for head in heads):
+            # Another client may have dropped the database, and the owners with it.
+            database = self._refreshed(session, database, ())
+        devices = list(map(self._devices.get, zip(repeat(database.stamp), heads)))
+        if all(devices):
+            return cast(list[str], devices), {}
+        new = {text: head_of(text) for text, device in zip(heads, devices, strict=True) if not device}
+        database, unclaimed = self._claimed(session, database, new.values())
+        found: dict[str, str] = {}
+        errors: dict[str, RequestError] = {}
+        for text, head in new.items():
+            try:
+                if unclaimed and head[:2] in unclaimed:
+                    errors[text] = unclaimed[head[:2]]
+                else:
+                    check_device(device := database.devices_of(head)[0])
+                    size = text.__sizeof__() + device.__sizeof__() + _BYTES_PER_ENTRY
+                    found[text] = self._devices.put((database.stamp, text), device, size)
+            except RequestError as error:
+                errors[text] = error
+        return [device or found.get(head, "") for head, device in zip(heads, devices, strict=True)], errors
+
+    def next_device(self, path: str, head: str, device: str) -> str | None:
+        """The device for a field that `device` cannot have, because no series can lie below another one."""
+        devices = self._cached(path).devices_of(head_of(head))
+        return dict(pairwise(devices)).get(device)
+
+    def _cached(self, path: str) -> _Database:
+        return self._databases.get(path) or self._databases.put(
+            path, _Database(path, 0, {}), path.__sizeof__() + _BYTES_PER_ENTRY
+        )
+
+    def _refreshed(self, session: Session, known: _Database, claims: Sequence[tuple[str, Sequence[str]]]) -> _Database:
+        answer = session.claim_tag_keys(known.path, claims, known.version)
+        if answer.found is None:
+            return known
+        owners = {(each.path, len(each.keys)): tuple(each.keys) for each in answer.found}
+        size = sum([len(path) + sum(map(len, keys)) + _BYTES_PER_ENTRY for (path, _), keys in owners.items()])
+        stamp = known.stamp if known.owners.items() <= owners.items() else object()
+        found = _Database(known.path, answer.version, owners, stamp)
+        return self._databases.put(known.path, found, size + known.path.__sizeof__() + _BYTES_PER_ENTRY)
+
+    def _claimed(
+        self, session: Session, database: _Database, heads: Iterable[Head]
+    ) -> tuple[_Database, dict[tuple[str, tuple[str, ...]], RequestError]]:
+        """Give each measurement an owner. Returns the errors by measurement and keys."""
+        # The plain path of a name with a comma may be the path with keys of another measurement.
+        kinds = [kind for kind in dict.fromkeys([head[:2] for head in heads]) if kind[1] and "," not in kind[0]]
+        claims = {kind: (f"{database.path}.{node_of(kind[0])}", kind[1]) for kind in kinds if not database.owner(*kind)}
+        errors: dict[tuple[str, tuple[str, ...]], RequestError] = {}
+        if claims:
+            database = self._refreshed(session, database, list(claims.values()))
+        # A single claim tells why it is refused. Nodes of earlier releases take single claims only.
+        left = [kind for kind in claims if not database.owner(*kind)]
+        for kind in left:
+            try:
+                session.tag_keys(*claims[kind])
+            except RequestError as error:
+                if is_transient(error) or error.code == StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
+                    raise
+                errors[kind] = error
+        return self._refreshed(session, database, ()) if len(errors) < len(left) else database, errors
+
+
+class GivenPaths(DevicePaths):
+    """For rows that have the paths of their devices in place of heads."""
+
+    def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
+        return list(heads), {}
+
+    def next_device(self, path: str, head: str, device: str) -> str | None:
+        return None

@@ -1,0 +1,226 @@
+"""Parses the fields of many lines at once, such as `a=1.5,b=2i`."""
+
+import math
+import re
+import struct
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.line_protocol.spans import Offsets, distinct_parts, joined_between, numbers_between
+from iotdb_cluster.client.tables.mixed_rows import Field, Shape
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.paths import node_of
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType, LogicalType, Properties, properties_of
+
+INT64 = range(-(1 << 63), 1 << 63)
+HIDDEN = str.maketrans(",=", "\udcfe\udcff")
+"""Hides the separators in the name of a field. They become bytes that UTF-8 does not have."""
+_UNHIDDEN = bytes.maketrans(b"\xfe\xff", b",=")
+
+# One letter stands for the type of a value.
+_DOUBLE, _INTEGER, _BOOLEAN, _STRING, _TIMESTAMP, _NO_VALUE = b"dibst-"
+_TYPES: dict[int, tuple[DataType, Properties]] = {
+    _DOUBLE: (DataType.DOUBLE, ()),
+    _INTEGER: (DataType.INT64, ()),
+    _BOOLEAN: (DataType.BOOLEAN, ()),
+    _STRING: (DataType.TEXT, ()),
+    _TIMESTAMP: (DataType.INT64, properties_of(LogicalType.TIMESTAMP, aligned=False)),
+}
+_BITS = struct.Struct("d"), struct.Struct("q")
+
+
+def _bits(number: float) -> int:
+    return int(_BITS[1].unpack(_BITS[0].pack(number))[0])
+
+
+_WORDS = {
+    **dict.fromkeys((b"t", b"T", b"true", b"True", b"TRUE"), (_BOOLEAN, 1)),
+    **dict.fromkeys((b"f", b"F", b"false", b"False", b"FALSE"), (_BOOLEAN, 0)),
+    # QuestDB's clients send these. pandas has NaN where a value is missing.
+    b"NaN": (_NO_VALUE, 0),
+    b"Infinity": (_DOUBLE, _bits(math.inf)),
+    b"-Infinity": (_DOUBLE, _bits(-math.inf)),
+}
+_WHOLE = re.compile(rb"(?:(-)|(?=[0-9]))0*+([0-9]*+)(?<=[0-9])(?(1)[itn]|[iutn])")
+_DECIMAL = re.compile(rb"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
+_NS_OF_SUFFIX = {b"t": 1_000, b"n": 1}
+_GUESS = np.zeros(256, np.uint8)
+"""The likely type of a value by its last byte; 0 if Arrow cannot parse it."""
+_GUESS[list(b"0123456789.")], _GUESS[list(b"iu")] = _DOUBLE, _INTEGER
+_IS_DIGIT = np.isin(np.arange(256), list(b"0123456789"))
+_COMMA, _EQUALS, _QUOTE, _LINE_END, _MINUS = b',="\n-'
+_SHOWN_CHARACTERS = 80
+
+_SHAPES: BoundedCache[bytes, Shape] = BoundedCache(16 * 1024 * 1024)
+"""By the names and type letters of a line, such as `a=d,b=i`. The limit is in bytes."""
+_BYTES_PER_FIELD = 150
+
+
+class LineRefused(ValueError):
+    """A line can never be written. The message continues a sentence about the line."""
+
+
+class _OutOfRange(ValueError):
+    """A value is well formed, but no series can hold it."""
+
+
+def shown(text: str) -> str:
+    """Shorten a string for a message, and escape what is not UTF-8: a response could not be encoded with it."""
+    short = text if len(text) <= _SHOWN_CHARACTERS else text[:_SHOWN_CHARACTERS] + "..."
+    return short.encode(errors="backslashreplace").decode()
+
+
+class Values(NamedTuple):
+    """The fields of some lines, as `MixedRows` has them. An empty shape means that the line is not written."""
+
+    shapes: list[Shape]
+    shape_of: NDArray[np.intp]
+    starts: NDArray[np.intp]
+    numbers: NDArray[np.int64]
+    refused: dict[int, str]
+    """Why a line or some of its fields cannot be written, by the position of the line."""
+
+
+class FieldOffsets(NamedTuple):
+    """Where the fields of some lines are in a text. `befores`, `starts` and `ends` have an item for each field."""
+
+    text: bytes
+    befores: Offsets
+    """The character before the name."""
+    starts: Offsets
+    """The first character of the value."""
+    ends: Offsets
+    bounds: Offsets
+    """The number of the first field of each line, and then the number of all fields."""
+
+    @classmethod
+    def of(cls, text: bytes, marks: Offsets, line_befores: Offsets) -> "FieldOffsets | None":
+        """None unless the fields of each line are a list of `name=value`.
+
+        `marks` are the commas and equals signs in the fields, and the character after those of each line.
+        `line_befores` has the character before them.
+        """
+        signs = np.frombuffer(text, np.uint8).take(marks)
+        if signs[::2].tobytes().strip(b"=") or b"=" in signs[1::2].tobytes():
+            return None
+        starts, ends = marks[::2] + 1, marks[1::2].copy()
+        bounds = np.append(0, (signs[1::2] != _COMMA).nonzero()[0] + 1)
+        befores = np.append(0, ends[:-1])
+        befores[bounds[:-1]] = line_befores
+        if (starts == ends).any() or (starts == befores + 2).any():
+            return None
+        return cls(text, befores, starts, ends, bounds)
+
+
+def offsets_in(lines: Sequence[str]) -> FieldOffsets | None:
+    """Find the fields in lines that have nothing else. None unless each line is a list of `name=value`."""
+    text = "\n".join(["", *lines, ""]).encode(errors="surrogateescape")
+    data = np.frombuffer(text, np.uint8)
+    marks = ((data == _EQUALS) | (data == _COMMA) | (data == _LINE_END)).nonzero()[0]
+    return FieldOffsets.of(text, marks[1:], marks[data.take(marks) == _LINE_END][:-1])
+
+
+def values_of(fields: FieldOffsets, cluster: Precision) -> Values:
+    """Parse the fields of lines. A single `"` stands for a string; strings are numbered in their order."""
+    text, befores, starts, ends, bounds = fields
+    letters, numbers = _plain_values(text, starts, ends)
+    malformed: dict[int, str] = {}
+    refused: dict[int, str] = {}
+    others = (letters == 0).nonzero()[0]
+    for at, start, end in zip(others.tolist(), starts[others].tolist(), ends[others].tolist(), strict=True):
+        try:
+            letters[at], numbers[at] = _value_of(text[start:end], cluster)
+        except (LineRefused, _OutOfRange) as error:
+            letters[at] = _NO_VALUE
+            name = _name_of(text[befores[at] + 1 : start - 1])
+            line = int(np.searchsorted(bounds, at, "right")) - 1
+            add_reason(malformed if isinstance(error, LineRefused) else refused, line, name, str(error))
+    for line in malformed:
+        letters[bounds[line] : bounds[line + 1]] = _NO_VALUE
+
+    # With a letter in place of each value, lines of one shape are equal.
+    lettered = np.frombuffer(text, np.uint8).copy()
+    lettered[starts] = letters
+    joined, field_bounds = joined_between(lettered, befores, starts + 1)
+    forms, shape_of = distinct_parts(joined, field_bounds.take(bounds))
+    shapes = [_SHAPES.get(form[1:]) or _shape_of(form[1:]) for form in forms]
+    return Values(shapes, shape_of, bounds[:-1], numbers, refused | malformed)
+
+
+def add_reason(refused: dict[int, str], line: int, field: str, reason: str) -> None:
+    """Record why a field of a line is refused. Only the first few fields of a line are named."""
+    before = refused.get(line)
+    new = f"field '{shown(field)}': {reason}"
+    if before is None or len(before) < 4 * _SHOWN_CHARACTERS:
+        refused[line] = new if before is None else f"{before}, {new}"
+    elif not before.endswith(", and more"):
+        refused[line] = f"{before}, and more"
+
+
+def _name_of(hidden: bytes) -> str:
+    return hidden.translate(_UNHIDDEN).decode()
+
+
+def _shape_of(form: bytes) -> Shape:
+    pairs = [pair.split(b"=") for pair in form.split(b",")]
+    last = {name: at for at, (name, letter) in enumerate(pairs) if letter[0] != _NO_VALUE}
+    shape = tuple(
+        Field(node_of(_name_of(name)), *_TYPES[letter[0]]) if last.get(name) == at else None
+        for at, (name, letter) in enumerate(pairs)
+    )
+    return _SHAPES.put(form, shape, 2 * len(form) + _BYTES_PER_FIELD * len(shape)) if last else ()
+
+
+def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[np.uint8], NDArray[np.int64]]:
+    """The letters and numbers of ordinary decimals, integers and strings. All other values get the letter 0."""
+    data = np.frombuffer(text, np.uint8)
+    last = data.take(ends - 1)
+    letters, numbers = _GUESS.take(last), np.zeros(len(starts), np.int64)
+    if b'"' in text:
+        quoted = (data.take(starts) == _QUOTE).nonzero()[0]
+        letters[quoted] = np.where(ends[quoted] - starts[quoted] == 1, _STRING, 0)
+        numbers[quoted] = np.arange(len(quoted))
+    if len(at := (letters == _DOUBLE).nonzero()[0]):
+        found = numbers_between(text, starts.take(at), ends.take(at), pa.float64())
+        if found is None or not np.isfinite(found.view(np.float64)).all():
+            letters[at] = 0
+        else:
+            numbers[at] = found
+    if len(at := (letters == _INTEGER).nonzero()[0]):
+        own_starts = starts.take(at)
+        first, second = data.take(own_starts), data[1:].take(own_starts)
+        # Arrow would take 0x10, +5 and -5u, which line protocol does not allow.
+        begins_well = _IS_DIGIT.take(first) | ((first == _MINUS) & (last.take(at) == ord("i")))
+        is_plain = begins_well.all() and not (second | 0x20 == ord("x")).any()
+        found = numbers_between(text, own_starts, ends.take(at) - 1, pa.int64()) if is_plain else None
+        if found is None:
+            letters[at] = 0
+        else:
+            numbers[at] = found
+    return letters, numbers
+
+
+def _value_of(text: bytes, cluster: Precision) -> tuple[int, int]:
+    """The letter and the number of any value but a string; raises `LineRefused` or `_OutOfRange`."""
+    if word := _WORDS.get(text):
+        return word
+    if _DECIMAL.fullmatch(text):
+        if math.isinf(decimal := float(text)):
+            raise _OutOfRange(f"{shown(text.decode())} is too large for a DOUBLE")
+        return _DOUBLE, _bits(decimal)
+    whole = _WHOLE.fullmatch(text)
+    if whole is None:
+        raise LineRefused(f"'{shown(text.decode())}' is not a value: write strings in double quotes")
+    # More digits are out of range anyway, and `int` refuses thousands of them.
+    number = int(whole[2][:30] or b"0") * (-1 if whole[1] else 1)
+    unit_ns = _NS_OF_SUFFIX.get(text[-1:])
+    if unit_ns is not None:
+        number = cluster.from_ns(number * unit_ns)
+    if number not in INT64:
+        raise _OutOfRange(f"{shown(text.decode())} is beyond the range of INT64: send it as a decimal or a string")
+    return _INTEGER if unit_ns is None else _TIMESTAMP, number

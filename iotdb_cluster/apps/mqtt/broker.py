@@ -1,0 +1,305 @@
+"""The connection to the broker. It acknowledges a message only when told to, and connects again by itself."""
+
+import ssl
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import structlog
+from paho.mqtt.client import Client, ConnectFlags, DisconnectFlags
+from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
+from paho.mqtt.packettypes import PacketTypes
+from paho.mqtt.properties import Properties
+from paho.mqtt.reasoncodes import ReasonCode
+from paho.mqtt.subscribeoptions import SubscribeOptions
+
+from iotdb_cluster.apps.mqtt.copies import CopyDetector, identifier_of
+from iotdb_cluster.apps.mqtt.message import PAYLOAD_MAX_BYTES, Message
+from iotdb_cluster.apps.mqtt.packets import Publish, SubscribingClient
+from iotdb_cluster.apps.mqtt.topics import without_covered, without_share
+from iotdb_cluster.errors import CommandRefused
+
+log = structlog.get_logger()
+
+PROTOCOLS = {"5": MQTTProtocolVersion.MQTTv5, "3.1.1": MQTTProtocolVersion.MQTTv311}
+
+HELD_MAX_COUNT = 5_000
+HELD_MAX_BYTES = 4 * 1024 * 1024
+"""Nothing more is read while so much is unacknowledged. The broker keeps the rest."""
+
+KEEPALIVE_S = 60
+"""Longer than a write can block this thread."""
+RECONNECT_S = 1.0
+_NEVER_EXPIRES = 0xFFFFFFFF
+
+_ADVICE = {
+    "Unsupported protocol version": "pass --broker-protocol 3.1.1",
+    "Bad user name or password": "set IOTDB_BROKER_USER and IOTDB_BROKER_PASSWORD",
+    "Not authorized": "set IOTDB_BROKER_USER and IOTDB_BROKER_PASSWORD",
+    "Client identifier not valid": "pass another --client-id",
+}
+"""The refusals that waiting does not help against."""
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerSettings:
+    host: str
+    port: int
+    topics: Sequence[str]
+    client_id: str
+    """Empty for a session that ends with its connection."""
+    protocol: str = "5"
+    user: str | None = None
+    password: str | None = field(default=None, repr=False)
+    has_tls: bool = False
+    ca_file: Path | None = None
+    cert_file: Path | None = None
+    key_file: Path | None = None
+
+
+class _Receipt(NamedTuple):
+    connection: int
+    packet_id: int
+
+
+class Loss(NamedTuple):
+    """Messages that the broker has not kept for the subscriber."""
+
+    text: str
+    needs_earlier_run: bool = False
+    """The first connection has found no session. That is a loss only if an earlier process has had one."""
+
+
+class Broker:
+    """For one thread, which must call `receive` regularly."""
+
+    def __init__(self, settings: BrokerSettings) -> None:
+        """Raises `CommandRefused` if a certificate cannot be loaded."""
+        self.held: list[Message] = []
+        """The messages that have arrived and are not acknowledged, oldest first."""
+        self._receipts: list[_Receipt | None] = []
+        """For each held message. One with QoS 0 has none."""
+        self._held_bytes = 0
+        self._settings = settings
+        self._name = f"{settings.host}:{settings.port}"
+        self._connection = 0
+        self._connects_at_s = 0.0
+        self._has_subscribed = False
+        self._unconfirmed: dict[int | None, str] = {}
+        """The filters that the broker has yet to confirm, by the packet id of their request."""
+        self._resumes_session = False
+        self._losses: list[Loss] = []
+        self._copies = CopyDetector()
+        self._last_failure = ""
+        self._refusal: str | None = None
+        self._is_closing = False
+        self._client = self._new_client()
+
+    def _new_client(self) -> Client:
+        settings = self._settings
+        clean_session = None if settings.protocol == "5" else not settings.client_id
+        client = SubscribingClient(
+            CallbackAPIVersion.VERSION2,
+            settings.client_id,
+            clean_session,
+            protocol=PROTOCOLS[settings.protocol],
+            reconnect_on_failure=False,
+            manual_ack=True,
+        )
+        if settings.user is not None:
+            client.username_pw_set(settings.user, settings.password)
+        if settings.has_tls:
+            client.tls_set_context(_tls_context(settings))
+        client.on_connect = self._on_connect
+        client.on_subscribe = self._on_subscribe
+        client.on_packet = self._on_packet
+        client.on_disconnect = self._on_disconnect
+        return client
+
+    @property
+    def is_starting(self) -> bool:
+        """True until the first attempt to subscribe has succeeded or failed."""
+        return not self._has_subscribed and not self._last_failure
+
+    @property
+    def failure(self) -> str:
+        """Why no messages can arrive. Empty if they can."""
+        return self._last_failure and f"the broker {self._name} is not reached: {self._last_failure}"
+
+    def receive(self, wait_s: float) -> None:
+        """Wait for a message, then add all that have arrived to `held`.
+
+        Raises `CommandRefused` if the broker refuses the first login or subscription. Later refusals may pass.
+        """
+        if self._is_full:
+            # If this lasts, the broker closes the silent connection. It then keeps the messages in the session.
+            time.sleep(wait_s)
+            return
+        if self._client.socket() is None and not self._connect():
+            time.sleep(wait_s)
+        while self._client.socket() is not None and not self._is_full:
+            count = len(self.held)
+            self._client.loop(wait_s)
+            if len(self.held) == count:
+                break
+            wait_s = 0
+        if self._refusal is not None:
+            raise CommandRefused(self._refusal)
+
+    def acknowledge(self, count: int) -> None:
+        """Let the broker forget the oldest `count` messages of `held`."""
+        for receipt in self._receipts[:count]:
+            # A broker that has lost the session gives the packet ids of an earlier connection to other messages.
+            # One that has kept it sends those messages again.
+            if receipt is not None and receipt.connection == self._connection and self._client.is_connected():
+                self._client.ack(receipt.packet_id, qos=1)
+        del self.held[:count], self._receipts[:count]
+        self._held_bytes = sum([len(each.payload) + len(each.topic) for each in self.held])
+
+    def take_losses(self) -> list[Loss]:
+        """The losses since the last call."""
+        losses = self._losses
+        self._losses = []
+        return losses
+
+    def close(self) -> None:
+        """Disconnect. The session stays, and collects messages until the next start."""
+        self._is_closing = True
+        self._client.disconnect()
+
+    @property
+    def _is_full(self) -> bool:
+        return len(self.held) >= HELD_MAX_COUNT or self._held_bytes >= HELD_MAX_BYTES
+
+    def _connect(self) -> bool:
+        if time.monotonic() < self._connects_at_s:
+            return False
+        self._connects_at_s = time.monotonic() + RECONNECT_S
+        self._connection += 1
+        settings = self._settings
+        options: dict[str, Any] = {}
+        if settings.protocol == "5":
+            properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
+            properties.SessionExpiryInterval = _NEVER_EXPIRES if settings.client_id else 0
+            properties.ReceiveMaximum = HELD_MAX_COUNT
+            options = {"clean_start": not settings.client_id, "properties": properties}
+        try:
+            self._client.connect(settings.host, settings.port, KEEPALIVE_S, **options)
+        except ssl.SSLCertVerificationError as error:
+            self._refused(f"the certificate of {self._name} is refused: {error.verify_message}; see --broker-ca-file")
+        except OSError as error:
+            self._failed(error.strerror or str(error))
+        return self._client.socket() is not None
+
+    def _on_connect(self, client: Client, _: None, flags: ConnectFlags, reason: ReasonCode, offer: object) -> None:
+        if reason.is_failure:
+            if str(reason) in _ADVICE:
+                self._refused(f"the broker {self._name} refuses the connection: {reason}; {_ADVICE[str(reason)]}")
+            else:
+                self._failed(str(reason))
+            return
+        if self._settings.client_id and not flags.session_present:
+            self._note_missing_session()
+        self._last_failure = ""
+        log.info("broker_connected", broker=self._name, resumes_session=flags.session_present)
+        self._resumes_session, self._copies = flags.session_present, CopyDetector()
+        has_identifiers = bool(getattr(offer, "SubscriptionIdentifierAvailable", True))
+        self._unconfirmed = {
+            self._subscribe(topic, has_identifiers=has_identifiers): topic
+            for topic in without_covered(self._settings.topics)
+        }
+
+    def _note_missing_session(self) -> None:
+        if self._has_subscribed:
+            log.error("broker_lost_session", broker=self._name, effect="the messages that it kept for us are lost")
+        text = (
+            f"the broker {self._name} has lost the session, and any messages since the last connection; "
+            f"turn on its persistence, and let no other client use the id {self._settings.client_id}"
+        )
+        self._losses.append(Loss(text, needs_earlier_run=not self._has_subscribed))
+
+    def _note_qos_0(self, topic: str) -> None:
+        log.warning("broker_grants_qos_0", topic=topic, effect="messages are lost during an outage")
+        if self._resumes_session:
+            text = (
+                f"the broker {self._name} grants only QoS 0 for {topic}, so any messages since the last connection "
+                "are lost; allow QoS 1 there"
+            )
+            self._losses.append(Loss(text))
+
+    def _subscribe(self, topic: str, *, has_identifiers: bool) -> int | None:
+        """Return the packet id of the request."""
+        if self._settings.protocol != "5":
+            return self._client.subscribe(topic, qos=1)[1]
+        # A session that goes on has had the retained messages. They would undo what was corrected since.
+        retained = (
+            SubscribeOptions.RETAIN_DO_NOT_SEND if self._resumes_session else SubscribeOptions.RETAIN_SEND_ON_SUBSCRIBE
+        )
+        properties = Properties(PacketTypes.SUBSCRIBE)  # type: ignore[no-untyped-call]
+        # The other copy for a shared subscription may go to another subscriber. An equal message is then a new one.
+        if has_identifiers and without_share(topic) == topic:
+            properties.SubscriptionIdentifier = identifier_of(topic)
+        options = SubscribeOptions(qos=1, retainHandling=retained)
+        return self._client.subscribe(topic, options=options, properties=properties)[1]
+
+    def _on_subscribe(self, client: Client, _: None, packet_id: int, reasons: list[ReasonCode], __: object) -> None:
+        if (topic := self._unconfirmed.get(packet_id)) is None:
+            return
+        for reason in reasons:
+            if reason.is_failure:
+                self._refused(f"the broker {self._name} refuses the topic {topic!r}: {reason}; check its access rules")
+                client.disconnect()
+                return
+            if reason.value == 0:
+                self._note_qos_0(topic)
+        del self._unconfirmed[packet_id]
+        if not self._unconfirmed:
+            self._has_subscribed = True
+            log.info("broker_subscribed", topics=list(self._settings.topics), client_id=self._settings.client_id)
+
+    def _on_packet(self, packet: Publish) -> None:
+        try:
+            topic = packet.topic.decode()
+        except UnicodeDecodeError:
+            topic = "\0"  # Brokers must not send this. No path can have the character, so it becomes a bad message.
+        # One byte more than the limit still shows that the payload is too large.
+        payload = bytes(packet.payload[: PAYLOAD_MAX_BYTES + 1])
+        if not packet.is_retained:
+            is_repeat = self._copies.is_copy(topic, payload, packet.subscriptions)
+        else:
+            # MQTT 3.1.1 cannot subscribe without getting the retained messages again.
+            is_repeat = self._settings.protocol != "5" and self._resumes_session and not packet.is_sent_again
+        self.held.append(Message(topic, payload, time.time_ns(), packet.is_retained, is_repeat))
+        self._receipts.append(None if packet.packet_id is None else _Receipt(self._connection, packet.packet_id))
+        self._held_bytes += len(payload) + len(topic)
+
+    def _on_disconnect(self, client: Client, _: None, flags: DisconnectFlags, reason: ReasonCode, __: object) -> None:
+        if not self._is_closing and self._refusal is None:
+            self._failed(f"the connection has ended ({reason}); if that repeats, give each subscriber a --client-id")
+
+    def _refused(self, why: str) -> None:
+        if self._has_subscribed:
+            self._failed(why)
+        else:
+            self._refusal = why
+
+    def _failed(self, why: str) -> None:
+        if why != self._last_failure:
+            self._last_failure = why
+            log.warning("broker_not_reached", broker=self._name, reason=why)
+
+
+def _tls_context(settings: BrokerSettings) -> ssl.SSLContext:
+    try:
+        context = ssl.create_default_context(cafile=settings.ca_file)
+    except OSError as error:
+        raise CommandRefused(f"--broker-ca-file {settings.ca_file}: cannot be loaded: {error.strerror}") from error
+    try:
+        if settings.cert_file is not None:
+            context.load_cert_chain(settings.cert_file, settings.key_file)
+    except OSError as error:
+        files = f"--broker-cert-file {settings.cert_file} and --broker-key-file"
+        raise CommandRefused(f"{files} cannot be loaded: {error.strerror}") from error
+    return context

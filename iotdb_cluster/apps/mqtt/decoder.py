@@ -1,0 +1,159 @@
+"""Converts a batch of messages to rows. A bad message has no effect on the others."""
+
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+
+from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
+from iotdb_cluster.apps.mqtt.mapping import Mapping
+from iotdb_cluster.apps.mqtt.message import Message
+from iotdb_cluster.apps.mqtt.overwrites import OverwriteCheck
+from iotdb_cluster.apps.mqtt.records import Devices, Record, RecordReader
+from iotdb_cluster.apps.mqtt.remarks import About, Remarks
+from iotdb_cluster.apps.mqtt.times import ArrivalTimes, OwnClockCheck, StatedTimes, TimeCheck
+from iotdb_cluster.apps.mqtt.values import Point, RowCollector, Spellings
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.paths import node_of
+from iotdb_cluster.types.precision import Precision
+
+_NO_TIME_NS = -(2**62)
+"""The parser of line protocol gives this time to the lines that have none."""
+
+
+@dataclass(slots=True)
+class Decoded:
+    """In each `Batch`, the line number of a row is the position of its message."""
+
+    records: list[Batch] = field(default_factory=list)
+    """Rows with the paths of their devices."""
+    lines: list[Batch] = field(default_factory=list)
+    """Rows with the heads of their lines. The cluster chooses their devices."""
+    marks: list[Point] = field(default_factory=list)
+    """Strings such as `n/a`, which are gaps unless their series is TEXT."""
+    spellings: Spellings = field(default_factory=dict)
+    remarks: Remarks = field(default_factory=Remarks)
+
+    def with_spelling(self, point: Point) -> Point:
+        return point._replace(spelling=self.spellings.get((point.position, point.name, point.value), ""))
+
+
+class Decoder:
+    """Keep one for all batches, because it remembers paths and the last times."""
+
+    def __init__(self, mapping: Mapping, precision: Precision) -> None:
+        self._mapping = mapping
+        self._precision = precision
+        # The lines of a batch are read after its records, which would look like a step of the clock to one object.
+        self._record_arrivals = ArrivalTimes(precision)
+        self._line_arrivals = ArrivalTimes(precision)
+        self._own_clock = OwnClockCheck()
+        self._time_check = TimeCheck(precision, takes_any_time=mapping.takes_any_time)
+        self._overwrites = OverwriteCheck()
+        self._devices = Devices(mapping)
+
+    def decode(self, messages: Sequence[Message]) -> Decoded:
+        decoded = Decoded()
+        reader = RecordReader(self._mapping, self._precision, self._devices, decoded.remarks, decoded.spellings)
+        for position, message in enumerate(messages):
+            reader.read(position, message)
+        if reader.records:
+            self._add_records(messages, reader.records, reader.collector, decoded)
+        for group in _parsed_together(reader.lines):
+            self._add_lines(messages, group, decoded)
+        self._overwrites.check([*decoded.records, *decoded.lines], decoded.remarks)
+        self._own_clock.check(messages, decoded.remarks)
+        self._record_arrivals.forget_past()
+        self._line_arrivals.forget_past()
+        return decoded
+
+    def _arrivals_of(self, messages: Sequence[Message], positions: Sequence[int]) -> Times:
+        ns_per_unit = 10**9 // self._precision.per_second
+        return np.array([messages[each].arrived_ns // ns_per_unit for each in positions], np.int64)
+
+    def _add_records(
+        self, messages: Sequence[Message], records: list[Record], collector: RowCollector, decoded: Decoded
+    ) -> None:
+        positions = [each.position for each in records]
+        arrivals = self._arrivals_of(messages, positions)
+        stated = StatedTimes(self._mapping.zone, self._precision)
+        for row, record in enumerate(records):
+            if record.time is not None:
+                stated.add(row, record.time_form, record.time)
+        times, is_stated, unreadable = stated.read(arrivals)
+        for row, text in unreadable.items():
+            decoded.remarks.note(positions[row], About.WRONG_TIME, messages[positions[row]].topic, text)
+        is_stated = self._checked(messages, positions, times, arrivals, is_stated, decoded.remarks)
+
+        kept_positions, kept_times = [], []
+        first_times = np.where(is_stated, times, arrivals).tolist()
+        for row, (position, device, values, packed, marks, _, _) in enumerate(records):
+            time = first_times[row]
+            if not is_stated[row]:
+                if messages[position].is_retained:
+                    decoded.remarks.note_retained(position)
+                    continue
+                time = self._record_arrivals.next_time([(device, name) for name in (*values, *marks)], time)
+            if marks:
+                decoded.marks += [Point(position, device, node_of(name), time, text) for name, text in marks.items()]
+            if packed is not None:
+                collector.add_row(device, packed)
+                kept_positions.append(position)
+                kept_times.append(time)
+        if kept_positions:
+            rows = collector.rows_at(np.array(kept_times, np.int64))
+            decoded.records.append(Batch(rows, kept_positions, {}, len(rows)))
+
+    def _add_lines(self, messages: Sequence[Message], group: list[tuple[int, bytes]], decoded: Decoded) -> None:
+        last_lines = np.cumsum([data.count(b"\n") + 1 for _, data in group]).tolist()
+
+        def position_of(line_number: int) -> int:
+            return group[bisect_right(last_lines, line_number - 1)][0]
+
+        unit = self._mapping.time_format if self._mapping.time_format in PRECISIONS else "auto"
+        for batch in parse(b"\n".join([data for _, data in group]), unit, _NO_TIME_NS, self._precision):
+            for number, reason in batch.refused.items():
+                decoded.remarks.refuse(position_of(number), reason)
+            rows, positions = batch.rows, list(map(position_of, batch.line_numbers))
+            times, arrivals = rows.times.copy(), self._arrivals_of(messages, positions)
+            is_stated = times != self._precision.from_ns(_NO_TIME_NS)
+            is_kept = self._checked(messages, positions, times, arrivals, is_stated, decoded.remarks)
+            for row in np.flatnonzero(~is_kept).tolist():
+                if messages[positions[row]].is_retained:
+                    decoded.remarks.note_retained(positions[row])
+                else:
+                    head, shape = head_of(rows.devices[row]), rows.shapes[rows.shape_of[row]]
+                    series = [(head, each.name) for each in shape if each]
+                    times[row] = self._line_arrivals.next_time(series, int(arrivals[row]))
+                    is_kept[row] = True
+            if len(kept := np.flatnonzero(is_kept)):
+                rows = replace(rows, times=times).take(kept)
+                decoded.lines.append(Batch(rows, [positions[row] for row in kept.tolist()], {}, len(rows)))
+
+    def _checked(
+        self,
+        messages: Sequence[Message],
+        positions: Sequence[int],
+        times: Times,
+        arrivals: Times,
+        is_stated: Mask,
+        remarks: Remarks,
+    ) -> Mask:
+        """The rows that keep their stated time."""
+        is_kept = is_stated.copy()
+        for row, about, text in self._time_check.doubts(times, arrivals, is_stated):
+            remarks.note(positions[row], about, messages[positions[row]].topic, text)
+            is_kept[row] = about is not About.WRONG_TIME
+        return is_kept
+
+
+def _parsed_together(lines: list[tuple[int, bytes]]) -> list[list[tuple[int, bytes]]]:
+    """Runs of messages that one call can parse. A string that is not closed would swallow the next message."""
+    groups: list[list[tuple[int, bytes]]] = [[]]
+    for position, data in lines:
+        groups[-1].append((position, data))
+        if b'"' in data:
+            groups.append([])
+    return [group for group in groups if group]

@@ -1,0 +1,193 @@
+"""Finds out what kind of payload a message has, and splits it into records."""
+
+import json
+import re
+from typing import Any, NamedTuple
+
+from iotdb_cluster.apps.import_export.importer.layout import shown
+from iotdb_cluster.apps.mqtt.message import PAYLOAD_MAX_BYTES, BadMessage
+from iotdb_cluster.apps.mqtt.values import NUMBER_TYPES, Untyped
+from iotdb_cluster.types.paths import name_of, stored_node
+
+_COMMENTS = r"(?:[ \t]*+(?:#[^\n]*+)?\r?\n)*+"
+_NAME = r"(?:[^,= \n\\]|\\.)++"
+_PLAIN_VALUE = r"(?:[-+]?[.\d][-+.\deE]*+[iutn]?|(?i:true|false|t|f)|NaN|-?Infinity)"
+_LINE_WITH_TAGS = rf"{_NAME},{_NAME}=(?:[^ \n\\]|\\.)++ ++{_NAME}=[-+.\d\"tTfFnN]"
+_LINE_WITHOUT_TAGS = rf"{_NAME} ++{_NAME}=(?:\"|{_PLAIN_VALUE}(?:,{_NAME}=|(?: ++-?\d++)? *+(?:\r?\n|$)))"
+_LINE = re.compile(f"{_COMMENTS}(?:{_LINE_WITH_TAGS}|{_LINE_WITHOUT_TAGS})")
+"""The beginning of line protocol. A line without tags looks like a sentence, so more of it must fit."""
+
+_PAIR = re.compile(r'([^\W\d][\w.-]*+)=("[^"]*+"|(?:[^\s,;&="]|(?<=\d),(?=\d))+)(?:[\s,;&]++|$)')
+_TIME_AND_VALUES = re.compile(r"[0-9]{10}(?:\.[0-9]+)?(?::(?:-?[0-9][-+.0-9e]*|-?nan|U))+")
+"""The payload of collectd."""
+
+_STRING_OR_SLIP = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?<![\w.])(?:-?nan\b|inf\b|[0-9]++\.(?![0-9]))', re.DOTALL)
+_MENDED = {"nan": "NaN", "-nan": "NaN", "inf": "Infinity"}
+
+
+class Objects(NamedTuple):
+    """JSON objects for the device of the topic."""
+
+    records: list[dict[str, Any]]
+    fault: str = ""
+    """Why a part of the payload is not among them."""
+
+
+class Bare(NamedTuple):
+    """One value, whose measurement is the last level of the topic. None is no value."""
+
+    value: object
+    spelling: str = ""
+    """The payload, if it is a number."""
+
+
+class Lines(NamedTuple):
+    """InfluxDB's line protocol."""
+
+    data: bytes
+
+
+class IotdbRecord(NamedTuple):
+    """A row of a message in the format of Apache IoTDB. Its time is in the unit of the cluster."""
+
+    device: str
+    time: object
+    values: dict[str, Any]
+
+
+class _RepeatedKeyError(Exception):
+    """An object has a key twice, with different values."""
+
+
+def _object_of(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(pairs)
+    if len(found) < len(pairs):
+        for key, value in pairs:
+            if found[key] != value:
+                raise _RepeatedKeyError(key)
+    return found
+
+
+def _constant_of(word: str) -> float | None:
+    return None if word == "NaN" else float(word)
+
+
+_JSON = json.JSONDecoder(parse_constant=_constant_of, strict=False)
+_JSON_WITH_UNIQUE_KEYS = json.JSONDecoder(parse_constant=_constant_of, strict=False, object_pairs_hook=_object_of)
+
+
+def parse_payload(payload: bytes, *, reads_line_protocol: bool = True) -> Objects | Bare | Lines:
+    """Raises `BadMessage`."""
+    if len(payload) > PAYLOAD_MAX_BYTES:
+        raise BadMessage(f"the payload has more than {PAYLOAD_MAX_BYTES:,} bytes")
+    # Programs in C often send the zero byte that ends their string.
+    text = _text_of(payload).lstrip("\ufeff").rstrip("\0").strip()
+    try:
+        found, fault = _json_in(text)
+    except (ValueError, RecursionError) as error:
+        if text.startswith(("{", "[")):
+            raise BadMessage(f"'{shown(text)}' is not JSON: {error}") from None
+        if reads_line_protocol and _LINE.match(text):
+            return Lines(text.encode())
+        return Bare(Untyped(text) if text else None)
+    if type(found) is dict:
+        return Objects([found], fault)
+    if type(found) is not list:
+        return Bare(found, text if type(found) in NUMBER_TYPES else "")
+    records = [each for each in found if type(each) is dict]
+    if len(records) + found.count(None) == len(found):
+        return Objects(records, fault)
+    return Objects(records, f"'{shown(text)}' has other things beside its objects") if records else Bare(found)
+
+
+def _text_of(payload: bytes) -> str:
+    try:
+        return payload.decode()
+    except UnicodeDecodeError:
+        pass
+    # Old devices write the ° of a unit in Latin-1. Only JSON shows that such bytes are text at all.
+    text = payload.decode("latin-1")
+    if not (text.startswith(("{", "[")) and text.rstrip("\0 \r\n").endswith(("}", "]"))):
+        raise BadMessage("the payload is not UTF-8; binary formats are not read, and --skip-topic leaves them out")
+    return text
+
+
+def _json_in(text: str) -> tuple[Any, str]:
+    """The value, and why a part of it is lost. Raises `ValueError` or `RecursionError`."""
+    try:
+        return _decoded(text)
+    except ValueError:
+        if not text.startswith(("{", "[")):
+            raise
+    return _decoded(_STRING_OR_SLIP.sub(_mended, text))
+
+
+def _mended(found: re.Match[str]) -> str:
+    """Small devices write `nan`, `inf` and `5.`, which JSON lacks. That must not cost the other values."""
+    text = found[0]
+    return text if text.startswith('"') else _MENDED.get(text, f"{text}0")
+
+
+def _decoded(text: str) -> tuple[Any, str]:
+    try:
+        return _JSON_WITH_UNIQUE_KEYS.decode(text), ""
+    except _RepeatedKeyError as key:
+        return _JSON.decode(text), f"an object has the key '{shown(str(key))}' twice, and only the last value stays"
+
+
+def objects_in(text: str, time_key: str) -> Objects | None:
+    """The values in a string: JSON, pairs such as `temp=21.5 hum=40`, or collectd's `TIME:VALUE:VALUE`."""
+    if text.startswith(("{", "[")):
+        try:
+            found = parse_payload(text.encode())
+        except (BadMessage, UnicodeEncodeError):
+            return None
+        return found if isinstance(found, Objects) and found.records else None
+    if _TIME_AND_VALUES.fullmatch(text):
+        time, *values = text.split(":")
+        names = ["value"] if len(values) == 1 else [f"value_{at}" for at in range(len(values))]
+        known = {name: Untyped(value) for name, value in zip(names, values, strict=True) if value != "U"}
+        return Objects([{time_key: time, **known}])
+    pairs, at = [], 0
+    while pair := _PAIR.match(text, at):
+        name, value = pair.groups()
+        pairs.append((name, value[1:-1] if value.startswith('"') else Untyped(value)))
+        at = pair.end()
+    if not pairs or at < len(text):
+        return None
+    record = dict(pairs)
+    return Objects([record], "it has a name twice, and only the last value stays" if len(record) < len(pairs) else "")
+
+
+def is_of_iotdb(record: dict[str, Any]) -> bool:
+    return "measurements" in record and "device" in record and "values" in record
+
+
+def iotdb_records(record: dict[str, Any]) -> list[IotdbRecord]:
+    """The rows of an object with `timestamp` and a list of values, or with `timestamps` and a list of such lists."""
+    device, names = record["device"], record["measurements"]
+    if "timestamps" in record:
+        times, rows = record["timestamps"], record["values"]
+    else:
+        times, rows = [record.get("timestamp")], [record["values"]]
+    if type(device) is not str or type(names) is not list or not all(type(name) is str for name in names):
+        raise BadMessage("'device' must be a path, and 'measurements' a list of names")
+    if len(set(names)) < len(names):
+        raise BadMessage("'measurements' has a name twice")
+    if type(times) is not list or type(rows) is not list or len(times) != len(rows):
+        raise BadMessage("'values' must have a list for each of the 'timestamps'")
+    if not all(type(row) is list and len(row) == len(names) for row in rows):
+        raise BadMessage(f"'values' must have {len(names)} values for each time, one for each of the 'measurements'")
+    return [
+        IotdbRecord(device, time, dict(zip(map(_name_of, names), map(_iotdb_value, row), strict=True)))
+        for time, row in zip(times, rows, strict=True)
+    ]
+
+
+def _name_of(measurement: str) -> str:
+    return name_of(stored_node(measurement))
+
+
+def _iotdb_value(value: object) -> object:
+    """IoTDB reads every value as a string without a type, so its publishers often send numbers in quotes."""
+    return Untyped(value) if type(value) is str else value

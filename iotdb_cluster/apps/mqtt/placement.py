@@ -1,0 +1,181 @@
+"""Finds a series for each value that its own series or path refuses (docs/mqtt.md, "Second series").
+
+A collector may not read the schema, so the refusals of the cluster decide. Nothing is remembered between batches. So
+several subscribers choose the same series, also after a restart, and a repair by the user takes effect at once.
+"""
+
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import Protocol
+
+from iotdb_cluster.apps.line_protocol.values import add_reason
+from iotdb_cluster.apps.mqtt.remarks import About, Remarks, series_text
+from iotdb_cluster.apps.mqtt.values import Point, parse_string, type_of
+from iotdb_cluster.errors import ErrorKind, PathIllegal, RequestError, StatusCode
+from iotdb_cluster.types import second_series
+from iotdb_cluster.types.paths import MAX_LEVELS, check_series, name_of, nodes_of, series_path
+from iotdb_cluster.types.schema import DataType
+
+Write = Callable[[Sequence[Point]], Mapping[int, RequestError]]
+"""Writes points, and returns the errors of the refused ones by position. It raises the errors that may pass."""
+
+_Attempts = Generator[Point, RequestError | None, RequestError | None]
+"""Yields points to write, and gets the outcome of each. Returns an error if the value is stored nowhere."""
+
+_SUFFIXES = {
+    DataType.DOUBLE: second_series.NUMBER,
+    DataType.INT64: second_series.INTEGER,
+    DataType.BOOLEAN: second_series.BOOLEAN,
+    DataType.TEXT: second_series.TEXT,
+}
+_LEAST_LEVELS_OF_SERIES = 3
+_GUESSES_MAX_COUNT = 50_000
+"""Bounds the work for a batch that is full of marks. Further marks without a series of their own are gaps."""
+
+
+class FindTexts(Protocol):
+    def __call__(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:
+        """The device and the name of the points whose series exists and is TEXT. A guess needs no privilege."""
+
+
+class Placement:
+    """Places the refused values of one batch. Each round writes the next attempt of all values together."""
+
+    def __init__(self, prefix: str, write: Write, remarks: Remarks) -> None:
+        self._prefix_levels = len(nodes_of(prefix))
+        self._write = write
+        self._remarks = remarks
+
+    def place(self, refused: Sequence[tuple[Point, RequestError]]) -> list[Point]:
+        """Return the points that were written. Values without any place are added to the remarks."""
+        written: list[Point] = []
+        running: list[tuple[_Attempts, RequestError | None]] = [(self._attempts(*each), None) for each in refused]
+        while True:
+            following = [(each, point) for each, outcome in running if (point := _next_point(each, outcome))]
+            if not following:
+                return written
+            errors = self._write_legal([point for _, point in following])
+            written += [point for at, (_, point) in enumerate(following) if at not in errors]
+            running = [(attempts, errors.get(at)) for at, (attempts, _) in enumerate(following)]
+
+    def place_marks(self, marks: Sequence[Point], find_texts: FindTexts) -> list[Point]:
+        """Write the marks that have a TEXT series, and return them. There, "none" may end a fault. Others are gaps."""
+        examples = {(each.device, each.name): each for each in marks}
+        own = [each for each in examples.values() if not _fault_of(each)]
+        found = {series: series for series in find_texts(own, is_guess=False)}
+        others = ((each, other) for each in own if each[1:3] not in found for other in self._other_places(each))
+        guesses = {
+            (other.device, other.name): ((each.device, each.name), other)
+            for each, other in islice(others, _GUESSES_MAX_COUNT)
+            if not _fault_of(other)
+        }
+        for other in find_texts([point for _, point in guesses.values()], is_guess=True):
+            found.setdefault(guesses[other][0], other)
+        strings = [
+            mark._replace(device=place[0], name=place[1])
+            for mark in marks
+            if (place := found.get((mark.device, mark.name)))
+        ]
+        errors = self._write(strings) if strings else {}
+        for at, error in errors.items():
+            add_reason(self._remarks.refused, strings[at].position, name_of(strings[at].name), error.message)
+        return [each for at, each in enumerate(strings) if at not in errors]
+
+    def _write_legal(self, points: Sequence[Point]) -> dict[int, RequestError]:
+        """A suffix can make a path too long. That must cost only its own value."""
+        errors: dict[int, RequestError] = {at: error for at, each in enumerate(points) if (error := _fault_of(each))}
+        places = [at for at in range(len(points)) if at not in errors]
+        if places:
+            errors |= {places[at]: error for at, error in self._write([points[at] for at in places]).items()}
+        return errors
+
+    def _other_places(self, point: Point) -> Iterator[Point]:
+        """Where earlier strings of this series may have gone."""
+        yield _in_second_series(point)
+        nodes = nodes_of(point.device)
+        for count in range(max(self._prefix_levels + 1, _LEAST_LEVELS_OF_SERIES), len(nodes) + 1):
+            yield point._replace(device=_beside(nodes, count))
+
+    def _attempts(self, sent: Point, refusal: RequestError) -> _Attempts:
+        point, error = sent, refusal
+        for _ in range(MAX_LEVELS):
+            if (left := (yield from self._at_device(point, error))) is None:
+                return None
+            if (device := self._device_beside(point.device, left)) is None:
+                break
+            point = point._replace(device=device)
+            if (outcome := (yield point)) is None:
+                self._tell(sent, point, left)
+                return None
+            error = outcome
+        add_reason(self._remarks.refused, sent.position, name_of(sent.name), refusal.message)
+        return refusal
+
+    def _at_device(self, point: Point, refusal: RequestError) -> _Attempts:
+        """Try the value in another form, and then in a second series."""
+        if not _is_wrong_type(refusal) and not _has_series_below(refusal):
+            return refusal
+        is_kept = False
+        if _is_wrong_type(refusal) and not isinstance(point.value, str):
+            # A TEXT series takes every value. Nobody knows whether its strings were meant, so the number is kept, too.
+            is_kept = (yield point.as_string()) is None
+        elif _is_wrong_type(refusal) and (parsed := parse_string(str(point.value))):
+            self._remarks.notices.pop((About.NUMBER_IN_STRING, series_path(point.device, point.name)), None)
+            self._remarks.note_unit(point.position, name_of(point.name), parsed.unit)
+            point = point._replace(value=parsed.value, spelling=str(point.value))
+            if (yield point) is None:
+                return None
+        second = _in_second_series(point)
+        error = yield second
+        if error is not None and _is_wrong_type(error) and not is_kept and not isinstance(point.value, str):
+            second = _in_second_series(point.as_string())
+            error = yield second
+        if error is None:
+            self._tell(point, second, refusal)
+        return None if is_kept else error
+
+    def _device_beside(self, device: str, error: RequestError) -> str | None:
+        """If the device lies below a series, the same path with `_` after the name of that series."""
+        if error.kind is not ErrorKind.BELOW_SERIES:
+            return None
+        nodes = nodes_of(device)
+        for count in range(self._prefix_levels + 1, len(nodes) + 1):
+            if error.message.endswith(f" {'.'.join(nodes[:count])}"):
+                return _beside(nodes, count)
+        return None
+
+    def _tell(self, sent: Point, stored: Point, cause: RequestError) -> None:
+        own, other = series_text(sent.device, sent.name), series_text(stored.device, stored.name)
+        self._remarks.note(sent.position, About.OTHER_SERIES, other, f"{other} takes values of {own} ({cause.message})")
+
+
+def _fault_of(point: Point) -> PathIllegal | None:
+    try:
+        check_series(series_path(point.device, point.name))
+    except PathIllegal as error:
+        return error
+    return None
+
+
+def _beside(nodes: Sequence[str], count: int) -> str:
+    """The path with `_` after the first `count` nodes."""
+    return ".".join([second_series.with_suffix(".".join(nodes[:count]), "_"), *nodes[count:]])
+
+
+def _next_point(attempts: _Attempts, outcome: RequestError | None) -> Point | None:
+    try:
+        return attempts.send(outcome)
+    except StopIteration:
+        return None
+
+
+def _is_wrong_type(error: RequestError) -> bool:
+    return error.code == StatusCode.METADATA_ERROR
+
+
+def _has_series_below(error: RequestError) -> bool:
+    return error.code == StatusCode.PATH_ALREADY_EXIST_ERROR and error.kind is not ErrorKind.BELOW_SERIES
+
+
+def _in_second_series(point: Point) -> Point:
+    return point._replace(name=second_series.with_suffix(point.name, _SUFFIXES[type_of(point.value)]))

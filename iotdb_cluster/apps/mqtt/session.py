@@ -1,0 +1,46 @@
+"""The subscriber's session at the cluster."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+
+from iotdb_cluster.apps.mqtt.values import Point
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.client.tables.blocks import TableBlock
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.block import Block, BlockColumn
+
+_WORD = b"gap"
+
+
+class SubscriberSession(InternalSession):
+    """It lists its refused writes itself, because most values that the cluster refuses get another series."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.set_login_options(reports_refusals=True)
+
+    def probe(self, points: Sequence[Point]) -> dict[int, RequestError]:
+        """Ask for the types of series, without the right to read. Returns a refusal for each point.
+
+        No series takes a word without quotes, and none is created for it. The refusal of a TEXT series has the kind
+        `NEEDS_QUOTES`. The points must be of different series.
+        """
+        positions_by_name: defaultdict[str, list[int]] = defaultdict(list)
+        for position in sorted(range(len(points)), key=lambda at: points[at].device):
+            positions_by_name[points[position].name].append(position)
+        blocks = [
+            TableBlock(_block_of_words(name, [points[at] for at in positions]), np.array(positions), len(positions))
+            for name, positions in positions_by_name.items()
+        ]
+        return self._rows.insert_blocks(blocks)
+
+
+def _block_of_words(name: str, points: Sequence[Point]) -> Block:
+    """A row for each point, in a column without a type. Only the refusals of blocks have a kind."""
+    row_ends = np.arange(1, len(points) + 1, dtype="<i4")
+    words = BlockColumn(name, None, (row_ends * len(_WORD)).tobytes() + _WORD * len(points))
+    times = np.array([point.time for point in points], "<i8")
+    return Block(tuple(point.device for point in points), row_ends.tobytes(), times.tobytes(), (words,))

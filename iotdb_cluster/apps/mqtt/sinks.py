@@ -1,0 +1,140 @@
+"""Where decoded messages go, and how they get into the cluster."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple, Protocol
+
+import numpy as np
+
+from iotdb_cluster.apps.line_protocol.parser import Batch
+from iotdb_cluster.apps.line_protocol.paths import DevicePaths, GivenPaths
+from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, RefusedValue
+from iotdb_cluster.apps.mqtt.decoder import Decoded
+from iotdb_cluster.apps.mqtt.message import Message
+from iotdb_cluster.apps.mqtt.placement import Placement
+from iotdb_cluster.apps.mqtt.remarks import Remarks
+from iotdb_cluster.apps.mqtt.session import SubscriberSession
+from iotdb_cluster.apps.mqtt.values import Point, point_at, rows_of
+from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.errors import ErrorKind, RequestError, RowsRefused, StatusCode, StatusError
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.refused_writes import is_listed
+
+_CODES_OF_BAD_VALUES = frozenset(
+    {
+        StatusCode.PATH_ALREADY_EXIST_ERROR,
+        StatusCode.PATH_NOT_EXIST_ERROR,
+        StatusCode.METADATA_ERROR,
+        StatusCode.OUT_OF_TTL_ERROR,
+        StatusCode.PATH_ILLEGAL,
+        StatusCode.EXECUTE_STATEMENT_ERROR,
+    }
+)
+
+_CAUSES_REPORTED = 5
+PROBES_OF_REQUEST = 1_000
+BACKLOG_MIN_MESSAGES = 500
+"""Smaller batches go to one node. They gain nothing from the leaders, whose search can delay the times of arrival."""
+
+
+class Stored(NamedTuple):
+    points: int
+    remarks: Remarks
+
+
+class Sink(Protocol):
+    @property
+    def precision(self) -> Precision:
+        """Raises `RequestError` if it is not known yet."""
+
+    def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
+        """Returns when the points are durable. Raises `RequestError` if all of them must be sent again."""
+
+
+def _may_pass(error: RequestError) -> bool:
+    """A message is given up only if the cluster has refused its own content. Anything else is worth waiting for."""
+    return is_transient(error) or not (isinstance(error, StatusError) and error.number in _CODES_OF_BAD_VALUES)
+
+
+class ClusterSink:
+    def __init__(self, session: SubscriberSession, prefix: str) -> None:
+        self._session = session
+        self._prefix = prefix
+        self._records = LineWriter(GivenPaths(), may_pass=_may_pass)
+        self._lines = LineWriter(DevicePaths(), may_pass=_may_pass)
+
+    @property
+    def precision(self) -> Precision:
+        return self._session.precision
+
+    def store(self, messages: Sequence[Message], decoded: Decoded) -> Stored:
+        self._session.write_to_leaders(is_wanted=len(messages) >= BACKLOG_MIN_MESSAGES)
+        try:
+            stored = self._store(decoded)
+        except RequestError as error:
+            if is_listed(error) and error.code != StatusCode.WRONG_LOGIN_PASSWORD_ERROR:
+                self._session.report_refusal([error.message], error.code)
+            raise
+        if causes := list(dict.fromkeys(stored.remarks.refused.values())):
+            self._session.report_refusal(causes[:_CAUSES_REPORTED])
+        return stored
+
+    def _store(self, decoded: Decoded) -> Stored:
+        remarks, values = decoded.remarks.copy(), list[RefusedValue]()
+        outcome = Outcome(refused=remarks.refused, refused_values=values)
+        for writer, batches in ((self._records, decoded.records), (self._lines, decoded.lines)):
+            for batch in batches:
+                self._write(writer, batch, outcome)
+        refused = [(decoded.with_spelling(_point_of(each)), each.error) for each in values]
+        placement = Placement(self._prefix, self._write_points, remarks)
+        placed = placement.place(refused) + placement.place_marks(decoded.marks, self._find_texts)
+        return Stored(outcome.points + len(placed), remarks)
+
+    def _find_texts(self, points: Sequence[Point], *, is_guess: bool) -> list[tuple[str, str]]:
+        refusals = {
+            start + at: error
+            for start in range(0, len(points), PROBES_OF_REQUEST)
+            for at, error in self._session.probe(points[start : start + PROBES_OF_REQUEST]).items()
+        }
+        for error in filter(_may_pass, refusals.values()):
+            if not is_guess or error.code != StatusCode.NO_PERMISSION_ERROR:
+                raise error
+        texts = [points[at] for at in sorted(refusals) if refusals[at].kind is ErrorKind.NEEDS_QUOTES]
+        return [(point.device, point.name) for point in texts]
+
+    def _write_points(self, points: Sequence[Point]) -> dict[int, RequestError]:
+        try:
+            self._session.insert_columns(rows_of(points))
+        except RowsRefused as refusal:
+            for error in filter(_may_pass, refusal.errors.values()):
+                raise error from refusal
+            return refusal.errors
+        except RequestError as error:
+            if _may_pass(error):
+                raise
+            if len(points) == 1:
+                return {0: error}
+            half = len(points) // 2
+            first, second = self._write_points(points[:half]), self._write_points(points[half:])
+            return first | {half + at: each for at, each in second.items()}
+        return {}
+
+    def _write(self, writer: LineWriter, batch: Batch, outcome: Outcome) -> None:
+        try:
+            writer.write_batch(self._session, self._prefix, batch, outcome)
+        except RequestError as error:
+            if _may_pass(error):
+                raise
+            # The cluster has refused the whole request. Halves of it show which rows are the cause.
+            if len(batch.rows) == 1:
+                outcome.refused[batch.line_numbers[0]] = error.message
+                return
+            for half in np.array_split(np.arange(len(batch.rows)), 2):
+                positions = [batch.line_numbers[row] for row in half.tolist()]
+                self._write(writer, replace(batch, rows=batch.rows.take(half), line_numbers=positions), outcome)
+
+
+def _point_of(value: RefusedValue) -> Point:
+    position, rows, row, _ = value
+    (field,) = filter(None, rows.shapes[rows.shape_of[row]])
+    return point_at(rows, row, field, rows.starts[row], position)

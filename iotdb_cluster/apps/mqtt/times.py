@@ -1,0 +1,192 @@
+"""Gives each row its time: the one in its message, or else that of its arrival."""
+
+import re
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+
+import numpy as np
+import pyarrow as pa
+
+from iotdb_cluster.apps.import_export.importer.cells.dates import ORDERS
+from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, TimeReader, is_pattern, unit_of
+from iotdb_cluster.apps.import_export.importer.layout import shown
+from iotdb_cluster.apps.mqtt.message import Message
+from iotdb_cluster.apps.mqtt.remarks import About, Remarks
+from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.precision import FIRST_SET_TIME_S, LEAST_TIME, Precision
+from iotdb_cluster.types.wording import duration_in_words
+
+_LEAST_EPOCH = 10**8
+"""A smaller number is before 1974 in any unit. It is rather the time since the sensor started."""
+_NUMBER = re.compile(r"\d{1,19}(\.\d{1,20})?")
+_ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d|\d{8}T\d{4}")
+_LEAST_DATE_IN_DIGITS, _END_OF_DATES_IN_DIGITS = 1970 * 10**10, 2200 * 10**10
+"""20251009120000 is a date with a time. As milliseconds, these numbers would be after the year 2500."""
+_FIRST_LIKELY_S = int(datetime(2001, 1, 1, tzinfo=UTC).timestamp())
+"""A clock that was never set starts in 1970, 1980 or 2000."""
+_AHEAD_S = 60
+_FAR_AHEAD_S = 30 * 86_400
+"""Forecasts and prices are for the next days, and a wrong zone is less than a day."""
+_BRIDGED_STEP_S = 10
+"""Arrival times keep their order if the clock is set back by at most so much. After a larger step they follow it."""
+_GETS_ARRIVAL = "so the values get the time of their arrival"
+_OTHER_ZONE = timezone(timedelta(hours=1))
+_ANY_MOMENT = datetime(2001, 2, 3, 4, 5, 6, tzinfo=UTC)
+_NAIVE_1970 = datetime(1970, 1, 1)  # noqa: DTZ001 - local times have no zone
+
+
+def check_time_format(form: str) -> None:
+    """Raise `CommandRefused` for a format that reads no time. Every message would lose its time."""
+    if is_pattern(form) and not _is_valid_pattern(form):
+        known = ", ".join([*ORDERS, *UNITS, EXCEL])
+        raise CommandRefused(f"--time-format {form!r}: pass one of {known}, or codes such as %d.%m.%Y %H:%M:%S")
+
+
+def _is_valid_pattern(pattern: str) -> bool:
+    try:
+        datetime.strptime(_ANY_MOMENT.strftime(pattern), pattern)  # noqa: DTZ007 - the result is not used
+    except (ValueError, re.error):
+        return False
+    return "%" in pattern
+
+
+def form_of(time: object) -> str | None:
+    """The `form` of a `TimeReader` for a time in JSON. None if the time does not show it."""
+    if isinstance(time, str):
+        if _ISO_DATE.match(time):
+            return "ymd"
+        time = float(time) if _NUMBER.fullmatch(time) else time
+    if (type(time) is int or type(time) is float) and time >= _LEAST_EPOCH:
+        return "ymd" if _LEAST_DATE_IN_DIGITS <= time < _END_OF_DATES_IN_DIGITS else unit_of(time)
+    return None
+
+
+class StatedTimes:
+    """Collects the times that messages state, and reads all of one form at once."""
+
+    def __init__(self, zone: tzinfo, precision: Precision) -> None:
+        self._zone = zone
+        self._precision = precision
+        self._by_form: defaultdict[str | None, dict[int, str]] = defaultdict(dict)
+
+    def add(self, row: int, form: str | None, time: object) -> None:
+        text = str(time)
+        self._by_form[form][row] = text if text.isascii() else ascii(text)
+
+    def read(self, arrivals: Times) -> tuple[Times, Mask, dict[int, str]]:
+        """The time of each row, a mask of the rows that have one, and a notice for each time that cannot be read."""
+        times, is_read, unreadable = arrivals.copy(), np.zeros(len(arrivals), np.bool_), {}
+        for form, texts in self._by_form.items():
+            rows = np.fromiter(texts, np.intp, len(texts))
+            if form is not None:
+                times[rows], is_bad = self._read(form, list(texts.values()), arrivals[rows])
+                is_read[rows] = ~is_bad
+            for row in rows[~is_read[rows]].tolist():
+                unreadable[row] = (
+                    f"'{shown(texts[row])}' cannot be read as a time, {_GETS_ARRIVAL}; see --time-format and --time-key"
+                )
+        return times, is_read, unreadable
+
+    def _read(self, form: str, texts: Sequence[str], arrivals: Times) -> tuple[Times, np.ndarray]:
+        column = pa.array(texts, pa.string())
+        reader = TimeReader(UTC, form, self._precision)
+        times, is_bad = reader.read(column)
+        if not reader.is_local or self._zone is UTC:
+            return times, is_bad
+        times = times.copy()
+        # The times without an offset are those that depend on the zone.
+        elsewhere, _ = TimeReader(_OTHER_ZONE, form, self._precision).read(column)
+        for row in np.flatnonzero((times != elsewhere) & ~is_bad).tolist():
+            times[row] = self._from_local(int(times[row]), int(arrivals[row]))
+        return times, is_bad
+
+    def _from_local(self, local: int, arrival: int) -> int:
+        """When the clocks are set back, an hour comes twice. Take the time that is nearer to the arrival.
+
+        The order of messages would not tell, because the broker may deliver them again.
+        """
+        per_second = self._precision.per_second
+        moment = _NAIVE_1970 + timedelta(seconds=local // per_second)
+        offsets = [self._zone.utcoffset(moment.replace(fold=fold)) or timedelta() for fold in (0, 1)]
+        candidates = [local - offset // timedelta(seconds=1) * per_second for offset in offsets]
+        return min(candidates, key=lambda time: abs(time - arrival))
+
+
+class TimeCheck:
+    """Finds the times of devices whose clock is not set, or is wrong."""
+
+    def __init__(self, precision: Precision, *, takes_any_time: bool) -> None:
+        self._precision = precision
+        self._takes_any_time = takes_any_time
+
+    def doubts(self, times: Times, arrivals: Times, is_stated: Mask) -> Iterator[tuple[int, About, str]]:
+        """Rows with their notices. The time of a row with `WRONG_TIME` must not be stored."""
+        if self._takes_any_time:
+            return
+        per_second = self._precision.per_second
+        # While this machine's clock is not set, every right time would seem far ahead.
+        is_ahead = (times > arrivals + _AHEAD_S * per_second) & (arrivals >= FIRST_SET_TIME_S * per_second)
+        is_far_ahead = is_ahead & (times > arrivals + _FAR_AHEAD_S * per_second)
+        is_wrong = (times < _FIRST_LIKELY_S * per_second) | is_far_ahead
+        for row in np.flatnonzero(is_stated & (is_wrong | is_ahead)).tolist():
+            time = time_text(int(times[row]), UTC, self._precision)
+            if is_wrong[row]:
+                advice = "set the clock of the device, or pass --any-time if such times are right"
+                yield row, About.WRONG_TIME, f"the time {time} is unlikely, {_GETS_ARRIVAL}; {advice}"
+            else:
+                advice = "check the clock of the device, and --time-zone"
+                yield row, About.TIME_AHEAD, f"the time {time} is in the future; {advice}"
+
+
+class OwnClockCheck:
+    """Says when the clock of this machine is not set, or was set back."""
+
+    def __init__(self) -> None:
+        self._last_ns = 0
+
+    def check(self, messages: Sequence[Message], remarks: Remarks) -> None:
+        if not messages:
+            return
+        arrivals_ns = np.array([message.arrived_ns for message in messages], np.int64)
+        steps_ns = np.diff(arrivals_ns, prepend=self._last_ns)
+        self._last_ns = messages[-1].arrived_ns
+        if arrivals_ns.min() < FIRST_SET_TIME_S * 10**9:
+            text = "the clock of this machine is not set, so values without a timestamp get a wrong time; run NTP"
+            remarks.note(int(arrivals_ns.argmin()), About.OWN_CLOCK, "not set", text)
+        elif steps_ns.min() < -_BRIDGED_STEP_S * 10**9:
+            step = duration_in_words(int(-steps_ns.min()) // 10**9 * 1_000)
+            text = (
+                f"the clock of this machine was set back by {step}, and arrival times follow it; "
+                "earlier values without a timestamp may now lie in the future"
+            )
+            remarks.note(int(steps_ns.argmin()), About.OWN_CLOCK, step, text)
+
+
+class ArrivalTimes:
+    """Makes the arrival times of each series rise strictly, so that no point overwrites the one before it."""
+
+    def __init__(self, precision: Precision) -> None:
+        self._bridged_step = _BRIDGED_STEP_S * precision.per_second
+        self._now = LEAST_TIME
+        """The latest arrival. It stands still while the clock of the machine is set back a little."""
+        self._last: dict[Hashable, int] = {}
+
+    def next_time(self, series: Iterable[Hashable], arrival: int) -> int:
+        """The time of a row with values of these series. Rows must come in the order of their arrival."""
+        if arrival < self._now - self._bridged_step:
+            self._now = arrival
+            self._last.clear()
+        self._now = time = max(self._now, arrival)
+        series = list(series)
+        for each in series:
+            time = max(time, self._last.get(each, time - 1) + 1)
+        self._last.update(dict.fromkeys(series, time))
+        return time
+
+    def forget_past(self) -> None:
+        """Free the memory of the series whose next arrival is certainly later than their last time."""
+        self._last = {series: time for series, time in self._last.items() if time >= self._now}

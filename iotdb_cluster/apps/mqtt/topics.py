@@ -1,0 +1,73 @@
+"""Converts topics to the levels of paths."""
+
+import re
+from collections.abc import Sequence
+from itertools import zip_longest
+
+from iotdb_cluster.apps.mqtt.message import BadMessage
+from iotdb_cluster.errors import CommandRefused
+
+_PLACEHOLDER = re.compile(r"\{([1-9]\d{0,2})(\.\.\.)?\}")
+_SHARED = re.compile(r"\$share/[^/]+/")
+
+
+class Template:
+    """Chooses the levels of a topic: `{2}` is the second one, `{2...}` all from there on, and other text stays."""
+
+    def __init__(self, text: str = "") -> None:
+        """Without a `text`, all levels count. Raises `CommandRefused`."""
+        self._text = text or "{1...}"
+        if re.search("[{}]", _PLACEHOLDER.sub("", self._text)):
+            raise CommandRefused(
+                f"--template {text!r}: write {{2}} for the second level, and {{2...}} for all from there on"
+            )
+
+    def levels_of(self, topic: str) -> list[str]:
+        """The names for a path. Empty levels are left out, because a path has none. Raises `BadMessage`."""
+        levels = [level for level in topic.split("/") if level]
+
+        def chosen(placeholder: re.Match[str]) -> str:
+            number, has_rest = int(placeholder[1]), placeholder[2]
+            if has_rest:
+                return "/".join(levels[number - 1 :])
+            if number > len(levels):
+                raise BadMessage(f"the topic has no level {number}, which --template needs")
+            return levels[number - 1]
+
+        return [level for level in _PLACEHOLDER.sub(chosen, self._text).split("/") if level]
+
+
+def check_filter(text: str, option: str = "--topic") -> None:
+    """Raise `CommandRefused` unless a broker can subscribe to this."""
+    *upper, last = levels = text.split("/")
+    has_misplaced_wildcard = "#" in upper or any(len(each) > 1 and re.search("[#+]", each) for each in levels)
+    if has_misplaced_wildcard or not (upper or last):
+        raise CommandRefused(f"{option} {text!r}: '+' stands for one whole level, and a last '#' for all further ones")
+
+
+def without_share(text: str) -> str:
+    """The filter of a shared subscription without its group."""
+    shared = _SHARED.match(text)
+    return text if shared is None else text[shared.end() :]
+
+
+def without_covered(filters: Sequence[str]) -> list[str]:
+    """Leave out each filter whose topics another one has, too. A broker may send a copy for each filter."""
+    distinct = list(dict.fromkeys(filters))
+    kept: list[str] = []
+    for at, each in enumerate(distinct):
+        if not any(covers(other, each) for other in (*kept, *distinct[at + 1 :])):
+            kept.append(each)
+    return kept
+
+
+def covers(wide: str, narrow: str) -> bool:
+    """True if the filter `wide` matches the topic `narrow`, or all topics of that filter."""
+    if narrow.startswith("$") and wide.startswith(("#", "+")):
+        return False  # Wildcards do not match the broker's own topics, such as $SYS.
+    for outer, inner in zip_longest(wide.split("/"), narrow.split("/")):
+        if outer == "#":
+            return True
+        if inner in (None, "#") or outer not in ("+", inner):
+            return False
+    return True

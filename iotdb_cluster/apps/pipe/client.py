@@ -1,0 +1,254 @@
+"""The calls of a pipe's sender to the edge or to the centre."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from itertools import accumulate
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.apps.pipe.pace import Pace
+from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.internal_session import InternalSession, Route
+from iotdb_cluster.client.logins import Login
+from iotdb_cluster.client.statuses import check
+from iotdb_cluster.cluster.metagroup.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipe_steps import PipeStep
+from iotdb_cluster.errors import OutcomeUnknown, RemoteError, RequestError, Unsupported
+from iotdb_cluster.protocol.payloads import pipes as codec
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all
+from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
+from iotdb_cluster.types.formats import FIRST_RELEASES, Feature
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.pipes import (
+    SCOPES_MAX,
+    Database,
+    DigestRequest,
+    DigestResponse,
+    DigestTable,
+    ExpiredTimes,
+    PipeRefused,
+    PipeSchema,
+    RangeDigest,
+    Removal,
+    Scope,
+    Sender,
+    add_digests,
+    times_of,
+)
+from iotdb_cluster.types.precision import Precision
+
+TIMEOUT_MS = 30_000
+LONGEST_TIMEOUT_MS = 960_000
+_OVERHEAD_BYTES = 200
+"""About what the frames, the names and the headers of TCP add to a call and its answer."""
+_CELL_BYTES = 9
+_REPETITIONS = 4
+_CA_FLAG = "--ca-file"
+_DEVICES_OF_CALL = 20_000
+
+
+class _Response(NamedTuple):
+    body: bytes
+    notes: bytes
+
+
+class PipeClient(InternalSession):
+    """A session for one database. Paths are relative to it. Errors begin with `label`, such as "at the edge".
+
+    `view` or `step` must come first. No call is repeated after an unknown outcome: the sender starts anew instead.
+    Only a caller that changes nothing may set `only_reads`, and then each call is.
+    """
+
+    def __init__(
+        self, label: str, nodes: Sequence[Address], user: str, password: str, path: str, pace: Pace, **options: Any
+    ) -> None:
+        super().__init__(
+            nodes, user, password, timeout_ms=TIMEOUT_MS, time_zone="UTC", dialect="current", direct=True, **options
+        )
+        self.set_login_options(has_strong_reads=True)
+        self.label = label
+        self.pace = pace
+        self.database = Database(path, b"")
+        self.can_widen = False
+        """True if the last view had notes. They came with the same format as widened series."""
+        self.deleted = ExpiredTimes()
+        self.refused = ExpiredTimes()
+        """Both are those of the last `DigestResponse`."""
+        self.ca_flag = _CA_FLAG
+        """Takes the place of the flag that a node recommends if it requires TLS."""
+        self.only_reads = False
+        self.login_count = 0
+        self._last_logins: dict[Route, Login] = {}
+        self._timeouts_ms: dict[str, int] = {}
+
+    @property
+    def is_connected(self) -> bool:
+        return self.default_route.connection is not None
+
+    @property
+    def precision(self) -> Precision:
+        with self._labelled():
+            return super().precision
+
+    def view(self, name: str, *, creates: bool = False) -> PipeView:
+        return self._seen(self._ask("pipeView", self.database.path, name, creates))
+
+    def step(self, step: PipeStep) -> PipeView:
+        reads_notes = True
+        return self._seen(self._ask("pipeStep", step.encode(), reads_notes))
+
+    # -- reading -------------------------------------------------------------------------------------------------------
+
+    def version(self) -> int:
+        """It changes with the series, but not with their tags, attributes and aliases."""
+        with self._labelled():
+            return self.schema_version(self.database.path + BELOW)
+
+    def schema(self, expected: PipeSchema) -> PipeSchema:
+        """The schema of the database. If it equals the expected one, that is returned, and only a digest is sent."""
+        body = self._ask("pipeSchema", codec.encode_database(self.database), codec.schema_digest(expected)).body
+        return codec.read_schema(PayloadReader(body, "schema")) if body else expected
+
+    def count(self, scope: Scope, max_points: int) -> tuple[tuple[RangeDigest, ...], bool]:
+        """The digests of whole devices, and whether they are complete. They are not if there are too many points."""
+        response = self._count(DigestRequest(self.database, (scope,), max_points=max_points))
+        return response.by_scope[0], response.is_complete
+
+    def digests(self, scopes: Sequence[Scope], *, by_series: bool = False) -> list[DigestTable]:
+        """The digests of each scope, in as few calls as possible."""
+        totals = [DigestTable() for _ in scopes]
+        waiting = list(enumerate(scopes))
+        while waiting := [(place, scope) for place, scope in waiting if scope.first <= scope.last]:
+            asked = _first_scopes([scope for _, scope in waiting])
+            response = self._count(DigestRequest(self.database, asked, by_series))
+            if response.is_complete:
+                for (place, _), digests in zip(waiting, response.by_scope, strict=False):
+                    add_digests(totals[place], digests)
+                del waiting[: len(response.by_scope)]
+                continue
+            place, (low, high, devices) = waiting[0]
+            begin, end = times_of(response.by_scope[0])
+            middle = min((begin + end) // 2, high - 1)
+            parts = (low, begin - 1), (begin, middle), (middle + 1, high)
+            waiting[:1] = [(place, Scope(first, last, devices)) for first, last in parts]
+        return totals
+
+    def confirm(self) -> None:
+        """Raise an error if the database is gone, or the user may not read it. Also renews the expired times."""
+        self.count(Scope(0, -1), 1)
+
+    def rows(
+        self, devices: Sequence[str], first: int, last: int, names: Sequence[str] | None = None
+    ) -> Iterator[DeviceRows]:
+        """The rows of sorted devices. Without the privilege there are none, so `confirm` or a `step` must follow."""
+        begin = len(self.database.path)
+        begun_s = self.pace.timer.now_s()
+        with self._labelled():
+            for block in self.scan([self.database.path + device for device in devices], names, first, last):
+                self.pace.after_call(_OVERHEAD_BYTES + _CELL_BYTES * len(block) * (1 + len(block.columns)), begun_s)
+                relative_paths = tuple([device[begin:] for device in block.devices])
+                yield DeviceRows(relative_paths, np.cumsum(block.counts, dtype=ENDS), block.times, block.columns)
+                begun_s = self.pace.timer.now_s()
+
+    # -- writing -------------------------------------------------------------------------------------------------------
+
+    def write_schema(self, fencing_token: bytes, schema: PipeSchema) -> None:
+        self._ask("pipeSeries", self._sender(fencing_token), codec.encode_schema(schema))
+
+    def by_leader(self, rows: DeviceRows) -> Iterator[tuple[Route, DeviceRows]]:
+        """Divide rows among the leaders of their devices, so that no node has to forward them."""
+        routes = self.routes_of([self.database.path + device for device in rows.devices])
+        for route in dict.fromkeys(routes):
+            yield route, rows.where(np.array([of_device is route for of_device in routes]).repeat(rows.counts))
+
+    def write_rows(self, fencing_token: bytes, packed: bytes, route: Route | None = None) -> int:
+        """Returns how many points were refused as expired."""
+        body = self._ask("pipeRows", self._sender(fencing_token), packed, route=route).body
+        return read_all(PayloadReader.i64, "expired points", body)
+
+    def remove(self, fencing_token: bytes, removals: Sequence[Removal]) -> None:
+        self._ask("pipeRemovals", self._sender(fencing_token), codec.encode_removals(removals))
+
+    # -- inside --------------------------------------------------------------------------------------------------------
+
+    def _count(self, request: DigestRequest) -> DigestResponse:
+        response = read_all(
+            codec.read_digests, "digests", self._ask("pipeTallies", codec.encode_digest_request(request)).body
+        )
+        self.deleted = response.deleted
+        self.refused = response.refused
+        return response
+
+    def _sender(self, fencing_token: bytes) -> bytes:
+        return codec.encode_sender(Sender(self.database, fencing_token))
+
+    def _seen(self, response: _Response) -> PipeView:
+        view = read_all(PipeView.read, "view of a pipe", response.body)
+        if response.notes:
+            view = read_all(view.with_notes, "the notes of a pipe", response.notes)
+        self.database = view.database
+        self.can_widen = view.stores_notes
+        return view
+
+    def _ask(self, method: str, *arguments: str | bytes | bool, route: Route | None = None) -> _Response:
+        """A repeatable call of `Failover` would give up a count after 5 s, and start more copies of it."""
+        failover = route or self.default_route
+        for _ in range(_REPETITIONS if self.only_reads else 0):
+            with suppress(OutcomeUnknown):  # The last attempt raises it.
+                return self._ask_once(failover, method, arguments)
+        return self._ask_once(failover, method, arguments)
+
+    def _ask_once(self, failover: Route, method: str, arguments: Sequence[str | bytes | bool]) -> _Response:
+        def attempt(login: Login, timeout_ms: int) -> _Response:
+            if login is not self._last_logins.get(failover):
+                self._last_logins[failover] = login
+                self.login_count += 1
+            begun_s = self.pace.timer.now_s()
+            answer = login.client.call(method, (login.session_id, *arguments), timeout_ms)
+            body = bytes(answer.body or b"")
+            sent_bytes = sum(len(argument) for argument in arguments if isinstance(argument, bytes))
+            self.pace.after_call(_OVERHEAD_BYTES + sent_bytes + len(body), begun_s)
+            if answer.isFinal:
+                raise PipeRefused(answer.status.statusType.message)
+            check(answer.status)
+            return _Response(body, bytes(answer.notes or b""))
+
+        timeout_ms = self._timeouts_ms.get(method, TIMEOUT_MS)
+        begun_s = self.pace.timer.now_s()
+        try:
+            with self._labelled():
+                response = failover.run(attempt, repeatable=False, timeout_ms=timeout_ms)
+        except OutcomeUnknown:
+            # A dead link should be noticed soon, but a large schema may need minutes on a slow one.
+            if 1_000 * (self.pace.timer.now_s() - begun_s) > timeout_ms / 2:
+                self._timeouts_ms[method] = min(LONGEST_TIMEOUT_MS, 2 * timeout_ms)
+            raise
+        self._timeouts_ms[method] = max(TIMEOUT_MS, round(4_000 * (self.pace.timer.now_s() - begun_s)))
+        return response
+
+    @contextmanager
+    def _labelled(self) -> Iterator[None]:
+        try:
+            yield
+        except RequestError as error:
+            if isinstance(error, RemoteError) and error.type == ApplicationError.UNKNOWN_METHOD:
+                release = FIRST_RELEASES[Feature.PIPES.first_format]
+                raise Unsupported(f"{self.label}: pipes need release {release} or later: upgrade its nodes") from error
+            error.message = f"{self.label}: {error.message.replace(_CA_FLAG, self.ca_flag)}"
+            raise
+
+
+def check_precisions(edge: PipeClient, centre: PipeClient) -> None:
+    if edge.precision is not centre.precision:
+        raise PipeRefused(
+            f"the edge counts time in {edge.precision.value}, and the centre in {centre.precision.value}. A pipe needs "
+            "the same timestamp_precision on both sides: copy the points with export and import instead"
+        )
+
+
+def _first_scopes(scopes: Sequence[Scope]) -> tuple[Scope, ...]:
+    """As many as fit into a request, but at least one."""
+    named = accumulate(len(scope.devices or ()) for scope in scopes[:SCOPES_MAX])
+    return tuple(scopes[: max(1, sum(count <= _DEVICES_OF_CALL for count in named))])

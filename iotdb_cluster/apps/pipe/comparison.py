@@ -1,0 +1,254 @@
+"""Finds out where the points of two databases differ, while sending as little as possible over the link.
+
+The digests of whole devices come first, because they are few and nearly always equal. For a device that differs, those
+of its series follow. Times in which a series still differs are halved, until so few points are left that they can be
+sent, or read from the centre. Each call to the centre asks about many such ranges, because a round trip may be long.
+"""
+
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from enum import Enum
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.pieces import Piece, Selection
+from iotdb_cluster.errors import TypeChanged
+from iotdb_cluster.storage.columns.checksums import Hashes, bits_of_values
+from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.types.backlog import Span, subtracted
+from iotdb_cluster.types.pipes import SCOPES_MAX, DigestTable, ExpiredTimes, RangeDigest, Scope, SeriesKey, times_of
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+
+READ_MAX_POINTS = 1_000
+"""Series that differ are read from the centre once they have at most so many points on both sides together."""
+
+
+class DifferenceKind(Enum):
+    MISSING = "missing"
+    """Only the edge has points at these times."""
+    SURPLUS = "surplus"
+    """Only the centre has points at these times."""
+    UNEQUAL = "unequal"
+    """Both have points. In an exact comparison, these have the same times, and other values."""
+
+
+class Difference(NamedTuple):
+    """It concerns a series, or a `WHOLE_DEVICE`. There are points at the times `first` and `last`."""
+
+    kind: DifferenceKind
+    device: str
+    name: str
+    first: int
+    last: int
+    points: int
+
+    @classmethod
+    def of(cls, kind: DifferenceKind, digest: RangeDigest) -> "Difference":
+        return cls(kind, digest.device, digest.name, digest.first, digest.last, digest.points)
+
+    @property
+    def span(self) -> Span:
+        return Span(self.first, self.last)
+
+    @property
+    def key(self) -> SeriesKey:
+        return self.device, self.name
+
+    def outside(self, times: Iterable[Span]) -> list["Difference"]:
+        """The parts at other times. Each keeps `points`, which is then an upper bound."""
+        return [self._replace(first=part.first, last=part.last) for part in subtracted([self.span], times)]
+
+
+class _SuspectRange(NamedTuple):
+    """Times in which some of the selected series may differ."""
+
+    first: int
+    last: int
+    selection: Selection
+
+    @property
+    def scope(self) -> Scope:
+        return Scope(self.first, self.last, self.selection.devices)
+
+
+class Comparison:
+    """Compares pieces. `with_surplus` also looks for points that only the centre has.
+
+    With `unequal_points`, the comparison is not exact: it ends at series or devices with at most so many points at the
+    edge, because sending them costs less than a closer look.
+
+    A point that has expired at the edge is no surplus. But the edge takes points at such times again after its time to
+    live or its clock was corrected. `with_reopened` looks at all times of the devices to which that has happened.
+    """
+
+    def __init__(
+        self,
+        edge: PipeClient,
+        centre: PipeClient,
+        *,
+        with_surplus: bool,
+        with_reopened: bool = False,
+        unequal_points: int = 0,
+    ) -> None:
+        self._edge = edge
+        self._centre = centre
+        self._with_surplus = with_surplus
+        self._with_reopened = with_reopened
+        self._unequal_points = unequal_points
+        self.may_have_surplus = False
+        """True once the centre has shown points of a device whose digests differ."""
+
+    def differences(self, pieces: Sequence[Piece]) -> Iterator[list[Difference]]:
+        """The differences in batches. Those of a batch concern only whole devices, or only series."""
+        scopes = [Scope(*self._compared_times(piece), piece.selection.devices) for piece in pieces]
+        suspects: list[_SuspectRange] = []
+        for piece, scope, at_centre in zip(pieces, scopes, self._centre.digests(scopes), strict=True):
+            suspects += yield from self._by_devices(piece, scope, at_centre)
+        while suspects:
+            asked = suspects[:SCOPES_MAX]
+            suspects = suspects[SCOPES_MAX:]
+            scopes = [suspect.scope for suspect in asked]
+            centre_tables = self._centre.digests(scopes, by_series=True)
+            # The edge is read last. So a point that it lacks was deleted after the centre had got it.
+            edge_tables = self._edge.digests(scopes, by_series=True)
+            for suspect, at_centre, at_edge in zip(asked, centre_tables, edge_tables, strict=True):
+                suspects[:0] = yield from self._by_series(suspect, at_edge, at_centre)
+
+    def _compared_times(self, piece: Piece) -> tuple[int, int]:
+        """The centre may have years that have expired at the edge. It should not count them for nothing."""
+        first, last, _ = piece.span
+        begin, end = times_of(list(piece.digests.values())) if piece.digests else (last + 1, last)
+        if not self._with_surplus:
+            return begin, end
+        deleted = self._expired_times()
+        return (max(first, min(begin, deleted.earliest + 1)) if deleted.rules else first), last
+
+    def _expired_times(self) -> ExpiredTimes:
+        deleted = self._edge.deleted
+        if not self._with_reopened:
+            return deleted
+        refused = self._edge.refused
+        rules = {rule: deleted.of(rule) for rule in (*deleted.rules, *refused.rules)}
+        return ExpiredTimes({rule: time if time <= refused.of(rule) else LEAST_TIME for rule, time in rules.items()})
+
+    def _by_devices(
+        self, piece: Piece, scope: Scope, at_centre: DigestTable
+    ) -> Generator[list[Difference], None, list[_SuspectRange]]:
+        """Yields the differences that need no closer look, and returns the rest."""
+        missing, surplus, mixed = _sorted_out(piece.digests, at_centre, piece.digests.keys() | at_centre.keys())
+        self.may_have_surplus |= bool(surplus or mixed)
+        is_small = sum(mine.points for mine, _ in mixed) <= self._unequal_points
+        differences = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
+        differences += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed if is_small]
+        if differences:
+            yield differences
+        suspect_devices = [mine.device for mine, _ in mixed if not is_small]
+        suspect_devices += [digest.device for digest in surplus if self._with_surplus]
+        selection = piece.selection._replace(devices=tuple(sorted(suspect_devices)))
+        return [_SuspectRange(scope.first, scope.last, selection)] if suspect_devices else []
+
+    def _by_series(
+        self, suspect: _SuspectRange, at_edge: DigestTable, at_centre: DigestTable
+    ) -> Generator[list[Difference], None, list[_SuspectRange]]:
+        """As `_by_devices`."""
+        keys = [key for key in at_edge.keys() | at_centre.keys() if suspect.selection.includes(*key)]
+        missing, surplus, mixed = _sorted_out(at_edge, at_centre, keys)
+        differences = [Difference.of(DifferenceKind.MISSING, digest) for digest in missing]
+        differences += [Difference.of(DifferenceKind.SURPLUS, digest) for digest in surplus]
+        halves: list[_SuspectRange] = []
+        if mixed:
+            begin, end = times_of([digest for pair in mixed for digest in pair])
+            unequal = {mine.key for mine, _ in mixed}
+            points = sum(mine.points for mine, _ in mixed)
+            if self._unequal_points and (begin == end or points <= self._unequal_points):
+                differences += [Difference.of(DifferenceKind.UNEQUAL, mine) for mine, _ in mixed]
+            elif begin == end or points + sum(theirs.points for _, theirs in mixed) <= READ_MAX_POINTS:
+                differences += self._by_points(unequal, begin, end)
+            else:
+                selection = Selection(tuple(sorted({device for device, _ in unequal})), lambda *key: key in unequal)
+                middle = (begin + end) // 2
+                halves = [_SuspectRange(begin, middle, selection), _SuspectRange(middle + 1, end, selection)]
+        yield self._wanted(differences)
+        return halves
+
+    def _wanted(self, differences: Iterable[Difference]) -> list[Difference]:
+        """A surplus counts only after the edge's expiry, as the edge has told it after reading its points."""
+        deleted = self._expired_times()
+        wanted = []
+        for difference in differences:
+            if difference.kind is not DifferenceKind.SURPLUS:
+                wanted.append(difference)
+            elif self._with_surplus and difference.last > (expired := deleted.of(difference.device)):
+                wanted.append(difference._replace(first=max(difference.first, expired + 1)))
+        return wanted
+
+    def _by_points(self, keys: set[SeriesKey], first: int, last: int) -> list[Difference]:
+        types: dict[SeriesKey, DataType] = {}
+        at_centre = _points_of(self._centre, keys, first, last, types)
+        at_edge = _points_of(self._edge, keys, first, last, types)
+        self._edge.confirm()
+        none = _Points(np.empty(0, TIME), np.empty(0, np.uint64))
+        return [run for key in sorted(keys) for run in _runs_of(key, at_edge.get(key, none), at_centre.get(key, none))]
+
+
+def _sorted_out(
+    at_edge: DigestTable, at_centre: DigestTable, keys: Iterable[SeriesKey]
+) -> tuple[list[RangeDigest], list[RangeDigest], list[tuple[RangeDigest, RangeDigest]]]:
+    """The digests that only the edge has, those that only the centre has, and the pairs that differ."""
+    missing = []
+    surplus = []
+    mixed = []
+    for key in sorted(keys):
+        if key not in at_centre:
+            missing.append(at_edge[key])
+        elif key not in at_edge:
+            surplus.append(at_centre[key])
+        elif at_edge[key] != at_centre[key]:
+            mixed.append((at_edge[key], at_centre[key]))
+    return missing, surplus, mixed
+
+
+class _Points(NamedTuple):
+    times: Times
+    bits: Hashes
+
+
+def _points_of(
+    side: PipeClient, keys: set[SeriesKey], first: int, last: int, types: dict[SeriesKey, DataType]
+) -> dict[SeriesKey, _Points]:
+    """Each series must have its type in `types`, or is entered there. Equal values of two types have other bits."""
+    parts: dict[SeriesKey, list[_Points]] = {}
+    names = sorted({name for _, name in keys})
+    for rows in side.rows(sorted({device for device, _ in keys}), first, last, names):
+        for place, device in enumerate(rows.devices):
+            low, high = rows.bounds(place)
+            for (name, data_type), column in rows.columns.items():
+                if (device, name) in keys:
+                    at = np.arange(low, high) if column.valid is None else low + np.flatnonzero(column.valid[low:high])
+                    if len(at) and types.setdefault((device, name), data_type) is not data_type:
+                        raise TypeChanged(f"a series {name} has got another type while it was compared: try again")
+                    points = _Points(rows.times[at], bits_of_values(column.values[at], data_type))
+                    parts.setdefault((device, name), []).append(points)
+    return {key: _Points(*map(np.concatenate, zip(*chunks, strict=True))) for key, chunks in parts.items()}
+
+
+def _runs_of(key: SeriesKey, mine: _Points, theirs: _Points) -> Iterator[Difference]:
+    """The runs of neighbouring times at which a series differs in the same way."""
+    times = np.union1d(mine.times, theirs.times)
+    shared, in_mine, in_theirs = np.intersect1d(mine.times, theirs.times, assume_unique=True, return_indices=True)
+    masks = {
+        DifferenceKind.MISSING: ~np.isin(times, theirs.times),
+        DifferenceKind.SURPLUS: ~np.isin(times, mine.times),
+        DifferenceKind.UNEQUAL: np.isin(times, shared[mine.bits[in_mine] != theirs.bits[in_theirs]]),
+    }
+    for kind, mask in masks.items():
+        for low, high in _true_ranges(mask):
+            yield Difference(kind, *key, int(times[low]), int(times[high - 1]), high - low)
+
+
+def _true_ranges(mask: NDArray[np.bool_]) -> list[list[int]]:
+    borders: list[list[int]] = np.flatnonzero(np.diff(mask, prepend=False, append=False)).reshape(-1, 2).tolist()
+    return borders

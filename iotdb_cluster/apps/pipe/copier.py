@@ -1,0 +1,308 @@
+"""Makes some times of the centre equal to the edge, as far as the rules of a pipe allow that.
+
+Each method takes spans in the order of their urgency, and handles as many of them as the link carries in some seconds.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from itertools import chain
+
+import numpy as np
+
+from iotdb_cluster.apps.pipe.agenda import Outcome
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.comparison import Comparison, Difference, DifferenceKind
+from iotdb_cluster.apps.pipe.conflicts import Conflicts
+from iotdb_cluster.apps.pipe.outbox import Counts, Outbox
+from iotdb_cluster.apps.pipe.pieces import Piece, Pieces, Selection
+from iotdb_cluster.apps.pipe.schema_differences import series_text
+from iotdb_cluster.apps.pipe.schemas import SchemaCopy
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, joined_losses
+from iotdb_cluster.cluster.metagroup.pipe import Link
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.types.backlog import ALL_TIMES, Span, joined, subtracted, within
+from iotdb_cluster.types.paths import WILDCARD, nodes_of
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, WHOLE_DEVICE, RangeDigest, Removal, Scope, SeriesKey
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.series_ranges import SeriesRanges
+from iotdb_cluster.types.widening import NARROWER
+
+_GROWTH_OF_EQUAL_PIECES = 8
+"""A piece that is equal costs nearly nothing on the link. So the one after it is so many times as large."""
+
+
+class Copier:
+    """Compares time ranges of both sides, and sends the rows or removals that the centre needs.
+
+    It calls `after_request` after each request, so that the sender can renew its lease during a long piece.
+    """
+
+    def __init__(
+        self,
+        edge: PipeClient,
+        centre: PipeClient,
+        schemas: SchemaCopy,
+        conflicts: Conflicts,
+        after_request: Callable[[], None],
+    ) -> None:
+        self._edge = edge
+        self._centre = centre
+        self._schemas = schemas
+        self._conflicts = conflicts
+        self._after_request = after_request
+        self._pieces = Pieces(edge)
+        self._may_grow = False
+        """True if the last piece was only a part of its span, and none of its points had to be sent."""
+        self.fencing_token = b""
+        self.counts = Counts()
+
+    def copy_changes(self, spans: Sequence[Span]) -> Outcome:
+        """Points were written at these times. The times name no series, so they lift no protection."""
+        pieces = self._next_pieces(spans)
+        outcome = Outcome.of(pieces)
+        if self._may_conflict(pieces):
+            self._send_exactly(pieces, outcome, with_surplus=False)
+        else:
+            self._send_all(self._comparison(with_surplus=False, is_exact=False), pieces, outcome)
+        return outcome
+
+    def check(self, spans: Sequence[Span], link: Link) -> Outcome:
+        """The sides may differ at these times, for no known reason. Nothing is removed."""
+        pieces = self._next_pieces(spans)
+        outcome = Outcome.of(pieces)
+        protected = [piece for piece in pieces if within(link.protected_ranges, piece.span)]
+        if self._may_conflict(pieces):
+            centre_only = self._send_exactly(pieces, outcome, with_surplus=bool(protected))
+        else:
+            comparison = self._comparison(with_surplus=bool(protected), is_exact=False)
+            self._send_all(comparison, pieces, outcome)
+            centre_only = self._times_of_surplus(protected) if comparison.may_have_surplus else ()
+        centre_only = joined([*centre_only, *self._times_of_foreign_series(protected)])
+        outcome.without_surplus = subtracted([piece.span for piece in protected], centre_only)
+        return outcome
+
+    def carry_deletes(self, spans: Sequence[Span], link: Link) -> Outcome:
+        """Remove the points that the edge lacks at these times, of the series that the patterns match.
+
+        A DELETE itself is never repeated. Its span may be joined from several, and so cover more than they did.
+        """
+        if self._conflicts.protects_all:
+            link = link._replace(protected_ranges=(ALL_TIMES,))
+        pieces = self._next_pieces(spans)
+        outcome = Outcome.of(pieces)
+        with self._outbox(outcome) as outbox:
+            for surplus in self._deleted_points(pieces, outcome):
+                self._remove(surplus, link, outcome, outbox)
+        return outcome
+
+    def list_deletes(self, spans: Sequence[Span]) -> Outcome:
+        """As `carry_deletes`, for a sender that must not remove anything."""
+        pieces = self._next_pieces(spans)
+        outcome = Outcome.of(pieces)
+        for surplus in self._deleted_points(pieces, outcome):
+            self._add_losses(outcome, LossCause.DELETE_SWITCHED_OFF, [(diff.key, diff.span) for diff in surplus])
+        return outcome
+
+    # -- comparing -----------------------------------------------------------------------------------------------------
+
+    def _next_pieces(self, spans: Sequence[Span]) -> list[Piece]:
+        """Small spans are handled together, because each call to the centre costs a round trip."""
+        growth = _GROWTH_OF_EQUAL_PIECES if self._may_grow else 1
+        max_points = min(growth * self._centre.pace.piece_points, DIGEST_MAX_POINTS // 2)
+        pieces: list[Piece] = []
+        points = 0
+        for span in spans:
+            piece = self._pieces.first_of(span, max_points, self._selection_of(span))
+            pieces.append(piece)
+            points += piece.points
+            has_rest = piece.span != span
+            self._may_grow = has_rest
+            if has_rest or points > max_points // 2:
+                break
+        return pieces
+
+    def _selection_of(self, span: Span) -> Selection:
+        if not span.deleted:
+            return Selection(None, self._schemas.is_carried)
+        database = self._edge.database.path
+        pattern = Pattern.parse(span.deleted)
+        names = {device: pattern.measurement_of(nodes_of(database + device)) for device in self._schemas.carried}
+        matched = {device: name for device, name in names.items() if name is not None}
+
+        def is_deleted(device: str, name: str) -> bool:
+            return matched.get(device) in (name, WILDCARD) and self._schemas.is_carried(device, name)
+
+        return Selection(None if len(matched) == len(names) else tuple(sorted(matched)), is_deleted)
+
+    def _may_conflict(self, pieces: Sequence[Piece]) -> bool:
+        return any(self._conflicts.need_exact_comparison(piece.span) for piece in pieces)
+
+    def _comparison(self, *, with_surplus: bool, is_exact: bool) -> Comparison:
+        points = 0 if is_exact else self._centre.pace.request_points
+        return Comparison(self._edge, self._centre, with_surplus=with_surplus, unequal_points=points)
+
+    def _times_of_surplus(self, pieces: Sequence[Piece]) -> tuple[Span, ...]:
+        times: tuple[Span, ...] = ()
+        for batch in self._comparison(with_surplus=True, is_exact=True).differences(pieces):
+            times = joined([*times, *(diff.span for diff in batch if diff.kind is DifferenceKind.SURPLUS)])
+            self._after_request()
+        return times
+
+    def _times_of_foreign_series(self, pieces: Sequence[Piece]) -> list[Span]:
+        """The centre has series that are not carried. The edge may create one later, and then a DELETE matches it."""
+        digests = self._series_at_centre(pieces, self._schemas.foreign_devices)
+        return [Span(digest.first, digest.last) for digest in digests if not self._schemas.is_carried(*digest.key)]
+
+    def _left_out_at_centre(self, pieces: Sequence[Piece]) -> list[tuple[SeriesKey, Span]]:
+        """The times at which the centre has points of the series that are left out."""
+        keys = {series.key for series in self._schemas.left_out}
+        digests = self._series_at_centre(pieces, tuple(sorted({device for device, _ in keys})))
+        return [(digest.key, Span(digest.first, digest.last)) for digest in digests if digest.key in keys]
+
+    def _series_at_centre(self, pieces: Sequence[Piece], devices: tuple[str, ...]) -> list[RangeDigest]:
+        scopes = [Scope(piece.span.first, piece.span.last, devices) for piece in pieces if devices]
+        return [digest for table in self._centre.digests(scopes, by_series=True) for digest in table.values()]
+
+    def _deleted_points(self, pieces: Sequence[Piece], outcome: Outcome) -> Iterator[list[Difference]]:
+        """Yields the points that only the centre has because of a DELETE. Lists those of which that is not known."""
+        database = self._edge.database.path
+        for piece in pieces:
+            pattern = Pattern.parse(piece.span.deleted)
+            for (device, name), times in self._left_out_at_centre([piece]):
+                if pattern.measurement_of(nodes_of(database + device)) in (name, WILDCARD):
+                    self._add_losses(outcome, LossCause.DELETE_LEFT_OUT, [((device, name), times)])
+        for batch in Comparison(self._edge, self._centre, with_surplus=True, with_reopened=True).differences(pieces):
+            surplus = []
+            doubtful = []
+            for diff in batch:
+                if diff.kind is DifferenceKind.SURPLUS:
+                    expired = Span(LEAST_TIME, self._edge.deleted.of(diff.device))
+                    doubtful += [(diff.key, part) for part in within([diff.span], expired)]
+                    surplus += diff.outside([expired])
+            self._add_losses(outcome, LossCause.DELETE_AFTER_EXPIRY, doubtful)
+            self._after_request()
+            yield surplus
+
+    # -- changing the centre -------------------------------------------------------------------------------------------
+
+    @contextmanager
+    def _outbox(self, outcome: Outcome) -> Iterator[Outbox]:
+        """After an error, its content is forgotten. The times stay pending."""
+        outbox = Outbox(self._centre, self.fencing_token, self.counts, self._conflicts.saved, self._after_request)
+        yield outbox
+        outbox.flush()
+        for device, times in outbox.too_old.items():
+            path = current_path_text(self._edge.database.path + device)
+            outcome.too_old.append(Loss("", LossCause.TOO_OLD_FOR_CENTRE, path, times.first, times.last))
+
+    def _send_all(self, comparison: Comparison, pieces: Sequence[Piece], outcome: Outcome) -> None:
+        with self._outbox(outcome) as outbox:
+            for batch in comparison.differences(pieces):
+                self._send([diff for diff in batch if diff.kind is not DifferenceKind.SURPLUS], outbox)
+
+    def _send_exactly(self, pieces: Sequence[Piece], outcome: Outcome, *, with_surplus: bool) -> tuple[Span, ...]:
+        """Send only the points that differ and are not protected. Returns the times of the centre's own points."""
+        centre_only: tuple[Span, ...] = ()
+        # The values of a left-out series cannot be compared yet. They stay protected for the day when they can.
+        kept = SeriesRanges().with_ranges(
+            (key, part)
+            for key, times in self._left_out_at_centre(pieces)
+            for part in self._conflicts.protected_within(key, times)
+        )
+        with self._outbox(outcome) as outbox:
+            for batch in self._comparison(with_surplus=with_surplus, is_exact=True).differences(pieces):
+                missing = [diff for diff in batch if diff.kind is DifferenceKind.MISSING]
+                surplus = [diff.span for diff in batch if diff.kind is DifferenceKind.SURPLUS]
+                replaced, conflicts = self._resolve([diff for diff in batch if diff.kind is DifferenceKind.UNEQUAL])
+                self._send(missing + replaced, outbox)
+                self._add_losses(outcome, LossCause.VALUES_KEPT, conflicts)
+                kept = kept.with_ranges(conflicts)
+                centre_only = joined([*centre_only, *surplus, *(times for _, times in conflicts)])
+        if outcome.losses:
+            self._may_grow = False  # Conflicts are read from the centre, which takes as long as sending them.
+        self._conflicts.after_comparison(outcome.done, kept)
+        return centre_only
+
+    def _resolve(self, unequal: list[Difference]) -> tuple[list[Difference], list[tuple[SeriesKey, Span]]]:
+        """Divide differing values into those that the edge replaces, and those that the centre keeps."""
+        if unequal and self._conflicts.saved is not None:
+            for rows in self._rows_of(self._centre, unequal):
+                self._conflicts.saved.add_rows(rows)
+            self._centre.confirm()
+            return unequal, []
+        replaced = []
+        kept = []
+        for diff in unequal:
+            protected = self._conflicts.protected_within(diff.key, diff.span)
+            replaced += diff.outside(protected)
+            kept += [(diff.key, times) for times in protected]
+        return replaced, kept
+
+    def _remove(self, surplus: Sequence[Difference], link: Link, outcome: Outcome, outbox: Outbox) -> None:
+        for diff in surplus:
+            free = subtracted([diff.span], link.protected_ranges)
+            outbox.add_removals(Removal(diff.device, diff.name, part.first, part.last) for part in free)
+            self.counts.deleted_points += diff.points if free == [diff.span] else 0
+        protected = [(diff.key, part) for diff in surplus for part in within(link.protected_ranges, diff.span)]
+        self._add_losses(outcome, LossCause.DELETE_NOT_CARRIED, protected)
+
+    def _add_losses(self, outcome: Outcome, cause: LossCause, lost: Iterable[tuple[SeriesKey, Span]]) -> None:
+        database = self._edge.database.path
+        new = [Loss("", cause, series_text(database, *key), times.first, times.last) for key, times in lost]
+        outcome.losses = joined_losses(sorted([*outcome.losses, *new]))
+
+    def _send(self, batch: Sequence[Difference], outbox: Outbox) -> None:
+        self._after_request()
+        if not batch:
+            return
+        self._may_grow = False
+        for rows in self._rows_of(self._edge, batch):
+            outbox.add_rows(rows)
+
+    def _rows_of(self, side: PipeClient, batch: Sequence[Difference]) -> Iterator[DeviceRows]:
+        first, last = min(diff.first for diff in batch), max(diff.last for diff in batch)
+        names = None if batch[0].name == WHOLE_DEVICE else sorted({diff.name for diff in batch})
+        for scanned in side.rows(sorted({diff.device for diff in batch}), first, last, names):
+            yield _with_cells(scanned, self._wanted_cells(scanned, batch))
+
+    def _wanted_cells(self, rows: DeviceRows, batch: Sequence[Difference]) -> dict[ColumnKey, Mask]:
+        """For each column, the rows that a batch names, of the series that are carried.
+
+        A series that is too new for the schema is not lost: its changes are still waiting. That is not true of one that
+        was widened during the round, so this raises `TypeChanged`.
+        """
+        numbers: dict[frozenset[ColumnKey], int] = {}
+        carried = [self._schemas.carried.get(device, frozenset()) for device in rows.devices]
+        kind_of = np.array([numbers.setdefault(keys, len(numbers)) for keys in carried]).repeat(rows.counts)
+        cells = {key: np.array([key in kind for kind in numbers])[kind_of] for key in rows.columns}
+        for key in sorted(_narrower_keys(rows).intersection(chain.from_iterable(numbers))):
+            check_no_wider(rows.columns, key, np.array([key in kind for kind in numbers])[kind_of])
+        if batch[0].name == WHOLE_DEVICE:
+            return cells
+        places = {device: place for place, device in enumerate(rows.devices)}
+        named = {name: np.zeros(len(rows), np.bool_) for name, _ in rows.columns}
+        for diff in batch:
+            if diff.device in places and diff.name in named:
+                low, high = rows.bounds(places[diff.device])
+                times = rows.times[low:high]
+                named[diff.name][low:high] |= (diff.first <= times) & (times <= diff.last)
+        return {key: mask & named[key[0]] for key, mask in cells.items()}
+
+
+def _narrower_keys(rows: DeviceRows) -> set[ColumnKey]:
+    return {(name, narrower) for name, data_type in rows.columns for narrower in NARROWER.get(data_type, ())}
+
+
+def _with_cells(rows: DeviceRows, cells: dict[ColumnKey, Mask]) -> DeviceRows:
+    if all(mask.all() for mask in cells.values()):
+        return rows
+    columns = {
+        key: Column(column.values, cells[key] if column.valid is None else cells[key] & column.valid)
+        for key, column in rows.columns.items()
+    }
+    return replace(rows, columns=columns).with_values()

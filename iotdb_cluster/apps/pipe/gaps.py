@@ -1,0 +1,102 @@
+"""Notices that the centre may lack points whose times are not pending, and has these times checked or listed."""
+
+from collections.abc import Callable, Collection, Sequence
+
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.lease import PipeLease
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipe_notes import LEFT_OUT_MAX, CentreExpiry, LeftOutSeries
+from iotdb_cluster.types.backlog import ALL_TIMES, Span, subtracted
+from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
+from iotdb_cluster.types.precision import GREATEST_TIME
+
+_TTL_RULES_MAX = 256
+"""The notes follow so many times to live of the centre. The daily comparison covers the devices of the others."""
+
+
+class Gaps:
+    """Each method stores its check before the sign of the gap is gone. So a sender may die at any moment."""
+
+    def __init__(self, edge: PipeClient, centre: PipeClient, lease: PipeLease, keep_alive: Callable[[], None]) -> None:
+        self._edge = edge
+        self._centre = centre
+        self._lease = lease
+        self._keep_alive = keep_alive
+        self._left_out: set[SeriesKey] | None = None
+        """The whole list, of which the notes may have only a part. None before the first look."""
+
+    def before_creating(self, keys: Collection[SeriesKey]) -> None:
+        """The centre lacks these series. It may have had them, and then their older points must be sent again."""
+        missing = set(keys) - {series.key for series in self._lease.notes.left_out or ()}
+        if not missing:
+            return
+        pipe = self._lease.pipe
+        finished = subtracted([ALL_TIMES], [*pipe.changes.taken, *pipe.checks.taken])
+        self._lease.check_again([span for span in finished if self._has_points(missing, span)])
+
+    def follow_left_out(self, left_out: Sequence[LeftOutSeries]) -> None:
+        """A series that is no longer left out needs its history."""
+        stored = self._lease.notes.left_out or ()
+        keys = {series.key for series in left_out}
+        before = {series.key for series in stored}.union(self._left_out or ())
+        is_unknown = self._left_out is None and len(stored) >= LEFT_OUT_MAX
+        if is_unknown or not before <= keys:
+            self._lease.check_again([ALL_TIMES])
+        self._left_out = keys
+        self._lease.notes = self._lease.notes._replace(left_out=tuple(left_out[:LEFT_OUT_MAX]))
+
+    def follow_centre_expiry(self) -> None:
+        """Check the times that the centre takes again, because its time to live or its clock was corrected."""
+        old = self._lease.notes.centre_expiry or CentreExpiry()
+        new = CentreExpiry(_widest_rules(self._centre.deleted), _widest_rules(self._centre.refused))
+        if reopened := _reopened_times(old, new):
+            self._lease.check_again(reopened)
+            self._withdraw_too_old(reopened)
+        self._lease.notes = self._lease.notes._replace(centre_expiry=new)
+
+    def after_centre_went_back(self) -> None:
+        """The edge cannot send again what has expired there. Nobody knows how much of that the centre has lost."""
+        self._lease.check_again([ALL_TIMES])
+        self._edge.confirm()
+        self._centre.confirm()
+        first = self._centre.refused.earliest + 1
+        last = self._edge.deleted.latest
+        if first <= last:
+            self._lease.list_losses([Loss("", LossCause.CENTRE_RESTORED, "", first, last)])
+            self._lease.advance()
+
+    def check_everything(self) -> None:
+        """For a repair. The check lists those conflicts again that it still finds."""
+        self._lease.check_again([ALL_TIMES])
+        self._withdraw_too_old([ALL_TIMES])
+        self._lease.withdraw_losses(LossCause.VALUES_KEPT, Span(self._edge.deleted.latest + 1, GREATEST_TIME))
+
+    def _withdraw_too_old(self, checked: Sequence[Span]) -> None:
+        """A check sends the points that the centre had refused, if it takes them now, and the edge still has them."""
+        self._edge.confirm()
+        self._centre.confirm()
+        first = max(self._edge.deleted.latest, self._centre.refused.latest) + 1
+        for span in checked:
+            self._lease.withdraw_losses(LossCause.TOO_OLD_FOR_CENTRE, Span(max(span.first, first), span.last))
+
+    def _has_points(self, keys: Collection[SeriesKey], times: Span) -> bool:
+        devices = sorted({device for device, _ in keys})
+        names = sorted({name for _, name in keys})
+        self._keep_alive()
+        return any(rows.points for rows in self._edge.rows(devices, times.first, times.last, names))
+
+
+def _reopened_times(old: CentreExpiry, new: CentreExpiry) -> list[Span]:
+    spans = set()
+    for rule in {*old.refused.rules, *new.refused.rules, *new.deleted.rules}:
+        reached = old.refused.of(rule)
+        if new.deleted.of(rule) > old.deleted.of(rule):
+            # This also tells of a time to live that was set and lifted between two looks.
+            reached = max(reached, new.deleted.of(rule))
+        spans.add(Span(new.refused.of(rule) + 1, reached))
+    return sorted(span for span in spans if span.first <= span.last)
+
+
+def _widest_rules(times: ExpiredTimes) -> ExpiredTimes:
+    rules = sorted(times.rules, key=lambda rule: (rule.count("."), rule))
+    return ExpiredTimes({rule: times.rules[rule] for rule in rules[:_TTL_RULES_MAX]})

@@ -1,0 +1,177 @@
+"""Collects the rows and removals for the centre, and sends them in requests of the size that the link allows."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from datetime import UTC
+
+import numpy as np
+
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.saved_values import SavedValues
+from iotdb_cluster.apps.pipe.schema_differences import series_text
+from iotdb_cluster.client.internal_session import Route
+from iotdb_cluster.errors import RequestError, ValueRefused
+from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows
+from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.datetimes import exact_time_text
+from iotdb_cluster.types.pipes import Removal
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.sizes import CALL_BYTES, MIB
+
+_ROWS_MAX_BYTES = 16 * MIB
+"""For the rows of a request before they are packed. Long strings that repeat themselves pack into next to nothing."""
+_REMOVALS_OF_CALL = 500
+
+
+@dataclass(slots=True)
+class Counts:
+    """What a sender has done since its start."""
+
+    points: int = 0
+    expired_points: int = 0
+    """These were not stored, because the centre's TTL had passed."""
+    deleted_points: int = 0
+
+
+class Outbox:
+    """A buffer of writes to the centre.
+
+    Nothing is certain to be sent before `flush`. It calls `after_request` after each request. It flushes `saved`
+    before it sends rows, so no value is replaced before its copy is durable.
+    """
+
+    def __init__(
+        self,
+        centre: PipeClient,
+        fencing_token: bytes,
+        counts: Counts,
+        saved: SavedValues | None,
+        after_request: Callable[[], None],
+    ) -> None:
+        self._centre = centre
+        self._fencing_token = fencing_token
+        self._counts = counts
+        self._saved = saved
+        self._after_request = after_request
+        self._rows: list[DeviceRows] = []
+        self._points = 0
+        self._size_bytes = 0
+        self._removals: list[Removal] = []
+        self.too_old: dict[str, Span] = {}
+        """For each device, the times of the points that the centre's time to live has refused."""
+
+    def add_rows(self, rows: DeviceRows) -> None:
+        rows = self._unexpired(rows)
+        if not len(rows):
+            return
+        self._rows.append(rows)
+        self._points += rows.points
+        self._size_bytes += rows.size_bytes
+        if self._points >= self._centre.pace.request_points or self._size_bytes >= _ROWS_MAX_BYTES:
+            self._send_rows()
+
+    def add_removals(self, removals: Iterable[Removal]) -> None:
+        for removal in removals:
+            self._removals.append(removal)
+            if len(self._removals) >= _REMOVALS_OF_CALL:
+                self._send_removals()
+
+    def flush(self) -> None:
+        if self._rows:
+            self._send_rows()
+        if self._removals:
+            self._send_removals()
+
+    def _send_removals(self) -> None:
+        removals = self._removals
+        self._removals = []
+        self._centre.remove(self._fencing_token, removals)
+        self._after_request()
+
+    def _send_rows(self) -> None:
+        if self._saved is not None:
+            self._saved.flush()
+        rows = self._rows[0] if len(self._rows) == 1 else joined(self._rows)
+        shares = self._centre.by_leader(rows) if self._centre.pace.is_worth_routing(self._points) else [(None, rows)]
+        self._rows = []
+        self._points = 0
+        self._size_bytes = 0
+        for route, share in shares:
+            self._send_share(share, route)
+
+    def _send_share(self, rows: DeviceRows, route: Route | None) -> None:
+        pace = self._centre.pace
+        for part, packed in self._requests_of(rows):
+            begun_s = pace.timer.now_s()
+            expired = self._write(part, packed, route)
+            pace.after_write(part.points, begun_s)
+            self._counts.points += part.points - expired
+            self._counts.expired_points += expired
+            if expired:
+                self._note_too_old(part)  # The centre does not tell which of these rows it has refused.
+            self._after_request()
+
+    def _write(self, rows: DeviceRows, packed: bytes, route: Route | None) -> int:
+        try:
+            return self._centre.write_rows(self._fencing_token, packed, route)
+        except RequestError as error:
+            # A frame or an entry that is too large has no code of its own. The row stays pending, so a wrong guess
+            # costs nothing.
+            if error.code == RequestError.code and (row := self._largest_row_text(rows)):
+                remedy = "Raise frame_max_mb at the centre"
+                raise ValueRefused(f"{row} cannot be sent. {remedy}. The error was {error.message}") from error
+            raise
+
+    def _largest_row_text(self, rows: DeviceRows) -> str | None:
+        """Names the largest value of a row that may exceed the centre's limit. None if there is no such row."""
+        lengths = {
+            name: np.array([len(value or b"") for value in column.values.tolist()])
+            for (name, data_type), column in rows.columns.items()
+            if data_type is DataType.TEXT
+        }
+        sizes = sum(lengths.values(), np.zeros(len(rows), np.int64))
+        at = int(sizes.argmax())
+        if sizes[at] <= CALL_BYTES:
+            return None
+        name = max(lengths, key=lambda name: lengths[name][at])
+        series = series_text(self._centre.database.path, rows.slice(at, at + 1).devices[0], name)
+        time = int(rows.times[at])
+        return (
+            f"a row of {sizes[at]:,} bytes for {series} at {exact_time_text(time, UTC, self._centre.precision) or time}"
+        )
+
+    def _unexpired(self, rows: DeviceRows) -> DeviceRows:
+        refused = self._centre.refused
+        if not refused.rules or not len(rows):
+            return rows
+        is_old = rows.times <= np.array([refused.of(device) for device in rows.devices]).repeat(rows.counts)
+        if not is_old.any():
+            return rows
+        expired = rows.where(is_old)
+        self._counts.expired_points += expired.points
+        self._note_too_old(expired)
+        return rows.where(~is_old)
+
+    def _note_too_old(self, rows: DeviceRows) -> None:
+        starts = rows.ends - rows.counts
+        firsts = np.minimum.reduceat(rows.times, starts).tolist()
+        lasts = np.maximum.reduceat(rows.times, starts).tolist()
+        for device, first, last in zip(rows.devices, firsts, lasts, strict=True):
+            known = self.too_old.get(device, Span(first, last))
+            self.too_old[device] = Span(min(first, known.first), max(last, known.last))
+
+    def _requests_of(self, rows: DeviceRows) -> Iterator[tuple[DeviceRows, bytes]]:
+        """Each request has the size that the link allows when it is made."""
+        low = 0
+        points = rows.points
+        while low < len(rows):
+            fitting = min(self._centre.pace.request_points * len(rows) // points, CELLS_MAX // len(rows.columns))
+            count = min(max(1, fitting), len(rows) - low)
+            while (part := rows.slice(low, low + count).with_values()).size_bytes > _ROWS_MAX_BYTES and count > 1:
+                count //= 2
+            while len(packed := pack_rows(part)) > CALL_BYTES and count > 1:
+                count = max(1, count * CALL_BYTES * 9 // (10 * len(packed)))
+                part = rows.slice(low, low + count).with_values()
+            yield part, packed
+            low += count

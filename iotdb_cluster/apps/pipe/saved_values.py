@@ -1,0 +1,130 @@
+"""Saves the values and labels that `pipe --overwrite` replaces at the centre."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import count
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet
+
+from iotdb_cluster.apps.pipe.client import PipeClient
+from iotdb_cluster.apps.pipe.schema_differences import labels_of, series_text
+from iotdb_cluster.client.literals import literal_of
+from iotdb_cluster.sql.names import name_text, path_text, quoted
+from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow, devices_to_arrow, times_to_arrow
+from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
+from iotdb_cluster.system.new_files import make_directories, sync_directory, synced
+from iotdb_cluster.types.pipes import PipeRefused
+from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, Measurement
+from iotdb_cluster.types.sizes import MIB
+
+LABELS_FILE = "_labels"
+"""It has SQL statements. `import` passes over a file with such a name."""
+
+_BUFFER_MAX_BYTES = 16 * MIB
+
+
+class SavedValues:
+    """A directory of Parquet files that `import` reads, with the paths of the centre.
+
+    Parquet keeps each bit of a value, but a file is readable only when it is complete. So each `flush` adds a file.
+    The files of earlier runs stay.
+    """
+
+    def __init__(self, directory: Path, centre: PipeClient) -> None:
+        self.directory = directory
+        self._centre = centre
+        self._numbers = count(1)
+        self._rows: list[DeviceRows] = []
+        self._size_bytes = 0
+        self._statements: dict[str, None] = {}
+        self.point_count = 0
+        self.series_count = 0
+        """The series whose labels were saved."""
+
+    def check_directory(self) -> None:
+        """Create the directory. Raises `PipeRefused` if that fails, or if `import` would meet other files there."""
+        with self._refusing():
+            make_directories(self.directory)
+            for path in self.directory.iterdir():
+                if not path.name.startswith(("values-", LABELS_FILE, ".")):
+                    raise PipeRefused(f"{self.directory} has other files, such as {path.name}: name a new directory")
+
+    def add_rows(self, rows: DeviceRows) -> None:
+        if len(rows):
+            self._rows.append(rows)
+            self._size_bytes += rows.size_bytes
+        if self._size_bytes >= _BUFFER_MAX_BYTES:
+            self.flush()
+
+    def add_labels(self, device: str, series: Measurement) -> None:
+        path = series_text(self._centre.database.path, device, series.name)
+        self._statements[f"ALTER TIMESERIES {path} UPSERT {' '.join(_clauses_of(series))};\n"] = None
+
+    def flush(self) -> None:
+        """Make all that was added durable. Raises `PipeRefused` otherwise, so that nothing is replaced."""
+        with self._refusing():
+            if self._rows:
+                self._write_rows()
+            if self._statements:
+                self._write_labels()
+
+    def _write_rows(self) -> None:
+        rows = joined(self._rows)
+        table = self._table_of(rows)
+        paths = (self.directory / f"values-{number:06}.parquet" for number in self._numbers)
+        path = next(path for path in paths if not path.exists() and not _hidden(path).exists())
+        with synced(_hidden(path).open("xb")) as file:
+            pa.parquet.write_table(table, file)
+        _hidden(path).rename(path)
+        sync_directory(self.directory)
+        self.point_count += rows.points
+        self._rows = []
+        self._size_bytes = 0
+
+    def _write_labels(self) -> None:
+        with synced((self.directory / LABELS_FILE).open("a", encoding="utf-8")) as file:
+            file.writelines(self._statements)
+        self.series_count += len(self._statements)
+        self._statements = {}
+
+    def _table_of(self, rows: DeviceRows) -> pa.Table:
+        """The table has the layout of an export with ALIGN BY DEVICE."""
+        devices = [path_text(self._centre.database.path + device) for device in rows.devices]
+        columns = {
+            "Time": times_to_arrow(rows.times, self._centre.precision),
+            "Device": devices_to_arrow(devices, np.arange(len(devices)).repeat(rows.counts)),
+        }
+        for (name, data_type), column in rows.columns.items():
+            columns[f"{name_text(name)}({data_type.name})"] = column_to_arrow(column, data_type, binary=True)
+        return pa.table(columns)
+
+    @contextmanager
+    def _refusing(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            reason = error.strerror or error
+            raise PipeRefused(
+                f"the centre's values cannot be saved in {self.directory}: {reason}. No value is replaced without "
+                "its copy, so pass --overwrite a directory that can take them"
+            ) from error
+
+
+def _hidden(path: Path) -> Path:
+    """The name of a file until it is complete."""
+    return path.with_name(f".{path.name}")
+
+
+def _clauses_of(series: Measurement) -> Iterator[str]:
+    labels = labels_of(series)
+    if ALIAS in labels:
+        yield f"ALIAS={quoted(labels[ALIAS])}"
+    for word, prefix in (("TAGS", TAG), ("ATTRIBUTES", ATTRIBUTE)):
+        pairs = [(key.removeprefix(prefix), value) for key, value in labels.items() if key.startswith(prefix)]
+        if pairs:
+            texts = [f"{literal_of(key, CURRENT)}={literal_of(value, CURRENT)}" for key, value in pairs]
+            yield f"{word}({', '.join(texts)})"

@@ -1,0 +1,46 @@
+"""Chooses the times that a running pipe compares by itself each day."""
+
+from iotdb_cluster.apps.pipe.agenda import Outcome
+from iotdb_cluster.cluster.metagroup.pipe import Pipe, Sweep
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+
+EVERY_MS = 86_400_000
+RECENT_MS = 2 * EVERY_MS
+OLDER_POINTS = 20_000_000
+"""A sweep compares at least so many of the older points, and twice as many as it has found in the recent times."""
+
+
+class DailySweep:
+    """All recent times, and then a part of the older ones. The next sweep continues where this one has ended."""
+
+    def __init__(self, pipe: Pipe, now_ms: int, precision: Precision) -> None:
+        self._now_ms = now_ms
+        self._border = (now_ms - RECENT_MS) * precision.per_ms
+        self._older = Span(pipe.sweep.next_time, self._border - 1)
+        self._points_left = 0
+        self.span: Span | None = Span(self._border, GREATEST_TIME)
+        """What is to be compared next. None at the end."""
+
+    @staticmethod
+    def is_due(pipe: Pipe, now_ms: int) -> bool:
+        """It is also due if the clocks were set back."""
+        return abs(now_ms - (pipe.sweep.ended_at_ms or pipe.created_ms)) >= EVERY_MS
+
+    @property
+    def end(self) -> Sweep:
+        has_reached_border = self._older.first > self._older.last
+        return Sweep(LEAST_TIME if has_reached_border else self._older.first, self._now_ms)
+
+    def after(self, outcome: Outcome) -> None:
+        last = outcome.done[-1].last
+        if last >= self._border:
+            self._points_left += 2 * outcome.points
+            if last < GREATEST_TIME:
+                self.span = Span(last + 1, GREATEST_TIME)
+                return
+            self._points_left = max(self._points_left, OLDER_POINTS)
+        else:
+            self._points_left -= outcome.points
+            self._older = self._older._replace(first=last + 1)
+        self.span = self._older if self._points_left > 0 and self._older.first <= self._older.last else None

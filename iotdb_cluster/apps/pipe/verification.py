@@ -1,0 +1,200 @@
+"""Compares both sides of a pipe, and changes nothing (`iotdb-cluster pipe --verify`)."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC
+from itertools import pairwise
+
+from iotdb_cluster.apps.pipe.client import PipeClient, check_precisions
+from iotdb_cluster.apps.pipe.comparison import Comparison, Difference, DifferenceKind
+from iotdb_cluster.apps.pipe.pieces import Piece, Pieces, Selection
+from iotdb_cluster.apps.pipe.schema_differences import device_differences, left_out_series, left_out_text, series_text
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.datetimes import exact_time_text
+from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, ExpiredTimes, PipeSchema, SeriesKey
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.wording import counted
+
+WAIT_MAX_S = 120.0
+"""How long to wait for a running sender, which may be about to deliver what seems to be missing."""
+_ASK_S = 0.5
+_TIMES_NAMED = 3
+
+_WORDS = {
+    DifferenceKind.MISSING: "missing at the centre",
+    DifferenceKind.SURPLUS: "only at the centre",
+    DifferenceKind.UNEQUAL: "with another value at the centre",
+}
+
+
+@dataclass(slots=True)
+class _Finding:
+    """All differences of one kind in one device."""
+
+    points: int = 0
+    spans: tuple[Span, ...] = ()
+
+
+@dataclass(slots=True)
+class Verdict:
+    points: int = 0
+    """How many points of the edge were compared."""
+    skipped_points: int = 0
+    """The other points of the edge. They are older than the centre's time to live."""
+    expired_until: str | None = None
+    """Up to this time, points may have expired at the edge. So it is no difference if only the centre has them."""
+    has_conflicts: bool = False
+    """True if both sides have a value or a label, and these differ."""
+    differences: list[str] = field(default_factory=list)
+    """A sentence for each series whose schema differs, and for each device whose points do."""
+
+
+class Verification:
+    """One comparison of all series and points of a pipe.
+
+    With `with_surplus`, points and series that only the centre has count, too. `show` gets a note on the progress.
+    """
+
+    def __init__(
+        self, edge: PipeClient, centre: PipeClient, name: str, *, with_surplus: bool, show: Callable[[str], None]
+    ) -> None:
+        self._edge = edge
+        self._centre = centre
+        self._name = name
+        self._with_surplus = with_surplus
+        self._show = show
+        self._verdict = Verdict()
+        self._incomparable: set[SeriesKey] = set()
+        """The series that have two types, or that only the centre has."""
+        self._refused = ExpiredTimes()
+        """The times that the centre refused when the comparison began."""
+
+    def run(self) -> Verdict:
+        for side in (self._edge, self._centre):
+            side.only_reads = True
+            side.view(self._name)
+        check_precisions(self._edge, self._centre)
+        self._centre.confirm()
+        self._refused = self._centre.refused
+        of_schema = self._compare_schemas()
+        incomparable = self._incomparable
+        of_points = self._compare(self._counted(self._pieces(_divided_by(self._refused), None)))
+        if (of_schema or of_points) and self._wait_for_sender():
+            remaining = self._compare_schemas()
+            # If a series has become comparable only now, its points were not compared. So its difference stands.
+            if incomparable <= self._incomparable:
+                of_schema = sorted(set(of_schema) & set(remaining))
+            spans = joined(span for finding in of_points.values() for span in finding.spans)
+            of_points = self._compare(self._pieces(spans, tuple(sorted({device for device, _ in of_points}))))
+        verdict = self._verdict
+        verdict.differences = [*of_schema, *(self._sentence(*key, of_points[key]) for key in of_points)]
+        verdict.has_conflicts |= any(kind is DifferenceKind.UNEQUAL for _, kind in of_points)
+        if (expired := self._edge.deleted.latest) != LEAST_TIME:
+            verdict.expired_until = self._time_text(expired) or str(expired)
+        return verdict
+
+    def _compare_schemas(self) -> list[str]:
+        edge = self._edge.schema(PipeSchema())
+        centre = self._centre.schema(edge)
+        differences = device_differences(edge, centre)
+        database = self._edge.database.path
+        self._incomparable = {series.key for series in left_out_series(device_differences(centre, edge))}
+        self._verdict.has_conflicts = any(diff.other_labels for diff in differences.values())
+        sentences = []
+        for left_out in left_out_series(differences):
+            if left_out.centre_type is None:
+                sentences.append(f"{series_text(database, *left_out.key)} is missing at the centre")
+            else:
+                sentences.append(left_out_text(database, left_out))
+        for device, diff in differences.items():
+            for series, _ in diff.other_labels:
+                sentences.append(
+                    f"{series_text(database, device, series.name)} has other tags, attributes or another alias"
+                )
+        for path, keys in set(edge.tag_keys) - set(centre.tag_keys):
+            sentences.append(f"{current_path_text(database + path)} lacks the tag keys {', '.join(keys)} at the centre")
+        if self._with_surplus:
+            for device, diff in device_differences(centre, edge).items():
+                sentences += [
+                    f"{series_text(database, device, series.name)} is only at the centre" for series in diff.missing
+                ]
+        return sorted(sentences)
+
+    def _compare(self, pieces: Iterator[Piece]) -> dict[tuple[str, DifferenceKind], _Finding]:
+        findings: dict[tuple[str, DifferenceKind], _Finding] = {}
+        for batch in self._differences(pieces):
+            by_key: dict[tuple[str, DifferenceKind], list[Difference]] = {}
+            for diff in batch:
+                by_key.setdefault((diff.device, diff.kind), []).append(diff)
+            for key, differences in by_key.items():
+                finding = findings.setdefault(key, _Finding())
+                finding.points += sum(diff.points for diff in differences)
+                finding.spans = joined([*finding.spans, *(diff.span for diff in differences)])
+        # Points have expired at the centre meanwhile.
+        self._centre.confirm()
+        for (device, kind), finding in findings.items():
+            expired = self._centre.refused.of(device)
+            left = [span for span in finding.spans if span.last > expired]
+            finding.spans = tuple(span._replace(first=max(span.first, expired + 1)) for span in left)
+            if not left and kind is not DifferenceKind.SURPLUS:
+                self._verdict.points -= finding.points
+                self._verdict.skipped_points += finding.points
+        return {key: findings[key] for key in sorted(findings, key=str) if findings[key].spans}
+
+    def _differences(self, pieces: Iterator[Piece]) -> Iterator[list[Difference]]:
+        comparison = Comparison(self._edge, self._centre, with_surplus=self._with_surplus)
+        for piece in pieces:
+            if piece.span.last > self._refused.earliest:
+                for batch in comparison.differences([piece]):
+                    yield [diff for diff in batch if diff.last > self._refused.of(diff.device)]
+            self._show(f"{self._verdict.points:,} points, up to {self._time_text(piece.span.last) or 'the end'}")
+
+    def _pieces(self, spans: Sequence[Span], devices: tuple[str, ...] | None) -> Iterator[Piece]:
+        pieces = Pieces(self._edge)
+        selection = Selection(devices, lambda *key: key not in self._incomparable)
+        for first, last, _ in spans:
+            while first <= last:
+                piece = pieces.first_of(Span(first, last), DIGEST_MAX_POINTS // 2, selection)
+                yield piece
+                first = piece.span.last + 1
+
+    def _counted(self, pieces: Iterator[Piece]) -> Iterator[Piece]:
+        for piece in pieces:
+            too_old = [digest for digest in piece.digests.values() if digest.last <= self._refused.of(digest.device)]
+            skipped = sum(digest.points for digest in too_old)
+            self._verdict.skipped_points += skipped
+            self._verdict.points += piece.points - skipped
+            yield piece
+
+    def _wait_for_sender(self) -> bool:
+        """True once a running sender has delivered all that the edge has now."""
+        timer = self._edge.pace.timer
+        view = self._edge.view(self._name)
+        since_ms = view.now_ms
+        ends_at_s = timer.now_s() + WAIT_MAX_S
+        while view.outgoing is not None and view.outgoing.has_sender(view.now_ms) and timer.now_s() < ends_at_s:
+            if view.outgoing.delivered_ms >= since_ms:
+                return True
+            self._show("waiting for the running sender")
+            timer.sleep(_ASK_S)
+            view = self._edge.view(self._name)
+        return False
+
+    def _sentence(self, device: str, kind: DifferenceKind, finding: _Finding) -> str:
+        spans = finding.spans
+        if len(spans) > _TIMES_NAMED:
+            spans = (*spans[: _TIMES_NAMED - 1], Span(spans[_TIMES_NAMED - 1].first, spans[-1].last))
+        texts = [[self._time_text(time) or str(time) for time in span[:2]] for span in spans]
+        times = ", ".join(f"at {first}" if first == last else f"from {first} to {last}" for first, last in texts)
+        path = current_path_text(self._edge.database.path + device)
+        return f"{path}: {counted(finding.points, 'point')} {_WORDS[kind]}, {times}"
+
+    def _time_text(self, time: int) -> str | None:
+        return exact_time_text(time, UTC, self._edge.precision)
+
+
+def _divided_by(refused: ExpiredTimes) -> list[Span]:
+    """All times, in spans of which the centre refuses either all or none for each device."""
+    ends = sorted({*refused.rules.values(), GREATEST_TIME} - {LEAST_TIME})
+    return [Span(before + 1, last) for before, last in pairwise([LEAST_TIME - 1, *ends])]

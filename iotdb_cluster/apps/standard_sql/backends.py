@@ -1,0 +1,125 @@
+"""The logged-in connections of the port, and what each one runs. PostgreSQL calls them backends."""
+
+import itertools
+import secrets
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.old_wording import QUERY_KILLED
+from iotdb_cluster.types.sql_process import STATEMENT_MAX_CHARACTERS, PortQuery, QueryRequest
+
+ACTIVE = "active"
+IDLE = "idle"
+_PID_MAX = 2**31 - 1
+
+
+class Activity(NamedTuple):
+    """The state of a connection, with its running or last statement."""
+
+    state: str
+    changed_at: datetime
+    statement: str = ""
+    query_id: str = ""
+    started_at: datetime | None = None
+    started_at_s: float = 0.0
+    """The same by the monotonic clock."""
+
+
+@dataclass(eq=False)
+class Backend:
+    """One connection. Its thread replaces `activity`, and any thread may read it."""
+
+    user: str
+    address: str
+    database: str
+    application_name: Callable[[], str]
+    stop_step: Callable[[PgError], None]
+    wake_up: Callable[[], None]
+    """Ends the wait of its thread for the client."""
+    pid: int = 0
+    """Set when it is listed. It is random, so that it means nothing at another node behind the same load balancer."""
+    secret: bytes = field(default_factory=lambda: secrets.token_bytes(4))
+    """A cancel request needs no login, but must know this."""
+    logged_in_at: datetime = field(default_factory=lambda: datetime.now(UTC))
+    activity: Activity = field(default_factory=lambda: Activity(IDLE, datetime.now(UTC)))
+    termination: PgError | None = None
+    """Why the connection must end."""
+    _stopped: tuple[str, PgError] | None = None
+    """The id of the last statement that was stopped, and the reason."""
+    _statement_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+
+    def note_statement(self, text: str) -> None:
+        """The steps of an extended query name the same statement again."""
+        statement = text[:STATEMENT_MAX_CHARACTERS]
+        if (self.activity.state, self.activity.statement) != (ACTIVE, statement):
+            now = datetime.now(UTC)
+            query_id = f"{now:%Y%m%d_%H%M%S}_pg{self.pid}_{next(self._statement_numbers)}"
+            self.activity = Activity(ACTIVE, now, statement, query_id, now, time.monotonic())
+        elif self._stopped is not None and self._stopped[0] == self.activity.query_id:
+            self.stop_step(self._stopped[1])
+
+    def stop_statement(self, reason: PgError) -> None:
+        """This also works between two steps. It has no effect on an idle connection."""
+        self._stopped = self.activity.query_id, reason
+        self.stop_step(reason)
+
+    def note_idle(self, state: str) -> None:
+        self.activity = self.activity._replace(state=state, changed_at=datetime.now(UTC))
+
+    def cancel(self) -> None:
+        self.stop_statement(PgError(SqlState.QUERY_CANCELED, "canceling statement due to user request"))
+
+    def terminate(self) -> None:
+        self.termination = PgError(SqlState.ADMIN_SHUTDOWN, "terminating connection due to administrator command")
+        self.stop_statement(self.termination)
+        self.wake_up()
+
+
+class Backends:
+    """All connections of this process. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._by_pid: dict[int, Backend] = {}
+
+    @contextmanager
+    def listing(self, backend: Backend) -> Iterator[None]:
+        with self._guard:
+            while not backend.pid or backend.pid in self._by_pid:
+                backend.pid = 1 + secrets.randbelow(_PID_MAX)
+            self._by_pid[backend.pid] = backend
+        try:
+            yield
+        finally:
+            with self._guard:
+                del self._by_pid[backend.pid]
+
+    @contextmanager
+    def holding(self, pid: int) -> Iterator[Backend | None]:
+        """The connection with this number, if any. Its socket stays open until the block ends."""
+        with self._guard:
+            yield self._by_pid.get(pid)
+
+    def of_user(self, user: str) -> list[Backend]:
+        """The connections of a user, or all if the name is empty. The oldest comes first."""
+        with self._guard:
+            return [backend for backend in self._by_pid.values() if user in ("", backend.user)]
+
+    def running(self, request: QueryRequest) -> list[PortQuery]:
+        """Carry out a request of the node."""
+        queries = []
+        for backend in self.of_user(request.user):
+            activity = backend.activity
+            if activity.state != ACTIVE or request.query_id not in ("", activity.query_id):
+                continue
+            if request.kill:
+                backend.stop_statement(PgError(SqlState.QUERY_CANCELED, QUERY_KILLED))
+            elapsed_ms = int(1000 * (time.monotonic() - activity.started_at_s))
+            queries.append(PortQuery(activity.query_id, elapsed_ms, activity.statement, backend.user, backend.address))
+        return queries

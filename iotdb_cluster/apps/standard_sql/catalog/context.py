@@ -1,0 +1,41 @@
+"""What the catalog knows of its connection."""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+
+from iotdb_cluster.apps.standard_sql.backends import Backend, Backends
+from iotdb_cluster.apps.standard_sql.engine import Engine, Table
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    engine: Engine
+    backend: Backend
+    backends: Backends
+    variables: Callable[[], Mapping[str, str]]
+
+    @property
+    def user(self) -> str:
+        return self.backend.user
+
+    @property
+    def database(self) -> str:
+        """The name with which the client has connected. It is the catalog's name for all schemas."""
+        return self.backend.database
+
+    def tables(self) -> Iterator[Table]:
+        """All tables that the user may see."""
+        for schema in self.engine.schemas():
+            yield from self.engine.tables(schema).values()
+
+    def searched_schemas(self) -> list[str]:
+        """The schemas of the search path that exist."""
+        existing = set(self.engine.schemas())
+        return [schema for schema in self.engine.search_path if schema in existing]
+
+    def visible_tables(self) -> list[Table]:
+        """The tables that a name without a schema finds."""
+        by_name: dict[str, Table] = {}
+        for schema in self.searched_schemas():
+            by_name = {**self.engine.tables(schema), **by_name}
+        return list(by_name.values())

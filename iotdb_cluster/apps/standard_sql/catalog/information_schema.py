@@ -1,0 +1,81 @@
+"""The tables of `information_schema`, which the SQL standard defines."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.apps.standard_sql import pg_types
+from iotdb_cluster.apps.standard_sql.catalog.context import Context
+from iotdb_cluster.apps.standard_sql.catalog.names import INFORMATION_SCHEMA, PG_CATALOG
+from iotdb_cluster.apps.standard_sql.catalog.relation import INTEGER, TEXT, Relation, Row, one_row
+
+_PRECISION_BITS = {pg_types.INT4: 32, pg_types.INT8: 64, pg_types.FLOAT4: 24, pg_types.FLOAT8: 53}
+_DECIMALS_OF_SECONDS = {pg_types.TIMESTAMPTZ: 6, pg_types.DATE: 0}
+
+
+def _schemata(context: Context) -> Iterator[Row]:
+    for name in dict.fromkeys((PG_CATALOG, INFORMATION_SCHEMA, *context.engine.schemas())):
+        yield {"catalog_name": context.database, "schema_name": name, "schema_owner": context.user}
+
+
+def _tables(context: Context) -> Iterator[Row]:
+    for table in context.tables():
+        yield {"table_catalog": context.database, "table_schema": table.schema_name, "table_name": table.name}
+
+
+def _columns(context: Context) -> Iterator[Row]:
+    for table in context.tables():
+        for number, field in enumerate(table.schema, start=1):
+            kind = pg_types.pg_type_of(field.type)
+            yield {
+                "table_catalog": context.database,
+                "table_schema": table.schema_name,
+                "table_name": table.name,
+                "column_name": field.name,
+                "ordinal_position": number,
+                "is_nullable": "NO" if number == 1 else "YES",  # The first column is the time.
+                "data_type": kind.sql_name,
+                "numeric_precision": _PRECISION_BITS.get(kind),
+                "numeric_precision_radix": 2 if kind in _PRECISION_BITS else None,
+                "numeric_scale": 0 if kind in (pg_types.INT4, pg_types.INT8) else None,
+                "datetime_precision": _DECIMALS_OF_SECONDS.get(kind),
+                "udt_catalog": context.database,
+                "udt_name": kind.name,
+            }
+
+
+_TABLE = {"table_catalog": TEXT, "table_schema": TEXT, "table_name": TEXT}
+_CONSTRAINT = {"constraint_catalog": TEXT, "constraint_schema": TEXT, "constraint_name": TEXT}
+
+RELATIONS = {
+    "schemata": Relation(_schemata, catalog_name=TEXT, schema_name=TEXT, schema_owner=TEXT),
+    "tables": Relation(_tables, **_TABLE, table_type="BASE TABLE", is_insertable_into="NO", is_typed="NO"),
+    "columns": Relation(
+        _columns,
+        **_TABLE,
+        column_name=TEXT,
+        ordinal_position=INTEGER,
+        column_default=TEXT,
+        is_nullable=TEXT,
+        data_type=TEXT,
+        character_maximum_length=INTEGER,
+        character_octet_length=INTEGER,
+        numeric_precision=INTEGER,
+        numeric_precision_radix=INTEGER,
+        numeric_scale=INTEGER,
+        datetime_precision=INTEGER,
+        collation_name=TEXT,
+        domain_name=TEXT,
+        udt_catalog=TEXT,
+        udt_schema=PG_CATALOG,
+        udt_name=TEXT,
+        is_identity="NO",
+        is_generated="NEVER",
+        is_updatable="NO",
+    ),
+    "character_sets": Relation(one_row, character_set_name="UTF8"),
+    "views": Relation(**_TABLE, view_definition=TEXT),
+    "routines": Relation(routine_catalog=TEXT, routine_schema=TEXT, routine_name=TEXT, routine_type=TEXT),
+    "table_constraints": Relation(**_CONSTRAINT, **_TABLE, constraint_type=TEXT),
+    "key_column_usage": Relation(**_CONSTRAINT, **_TABLE, column_name=TEXT, ordinal_position=INTEGER),
+    "constraint_column_usage": Relation(**_TABLE, column_name=TEXT, **_CONSTRAINT),
+    "referential_constraints": Relation(**_CONSTRAINT, unique_constraint_schema=TEXT, unique_constraint_name=TEXT),
+}

@@ -1,0 +1,229 @@
+"""The DuckDB of one connection: its limits, its locked settings, its errors and the types of its results."""
+
+import re
+import tempfile
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from difflib import get_close_matches
+from pathlib import Path
+
+import duckdb
+import pyarrow as pa
+from duckdb.sqltypes import DuckDBPyType
+
+from iotdb_cluster.apps.standard_sql.engine.meanings.translation import MACROS
+from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.system.ballast import NO_SPACE
+from iotdb_cluster.types.posix_zones import duckdb_zone
+
+_MEANINGS = """
+    SET GLOBAL integer_division = true;
+    SET GLOBAL ieee_floating_point_ops = false;
+"""
+
+# DuckDB does not know the size of our sources, and would take a nested loop for an ASOF join of any size.
+_PLANS = "SET GLOBAL asof_loop_join_threshold = 0;"
+
+_LOCKS = """
+    SET GLOBAL python_enable_replacements = false;
+    SET allowed_configs = ['TimeZone'];
+    SET enable_external_access = false;
+    SET lock_configuration = true;
+"""
+
+_ARROW_TYPES = {
+    "boolean": pa.bool_(),
+    "smallint": pa.int16(),
+    "integer": pa.int32(),
+    "bigint": pa.int64(),
+    "float": pa.float32(),
+    "double": pa.float64(),
+    "varchar": pa.string(),
+    "blob": pa.binary(),
+    "date": pa.date32(),
+    "time": pa.time64("us"),
+    "timestamp": pa.timestamp("us"),
+    "timestamp with time zone": TIMESTAMPTZ,
+    "interval": pa.month_day_nano_interval(),
+}
+"""The types that a result may have, besides decimals and lists."""
+
+_WIDER_TYPES = {
+    "tinyint": "SMALLINT",
+    "utinyint": "SMALLINT",
+    "usmallint": "INTEGER",
+    "uinteger": "BIGINT",
+    "ubigint": "DECIMAL(20, 0)",
+    # This is the sum of integers. The sum of bigints is a decimal already.
+    "hugeint": "BIGINT",
+    "timestamp_s": "TIMESTAMP",
+    "timestamp_ms": "TIMESTAMP",
+    "timestamp_ns": "TIMESTAMP",
+}
+
+_STATES: list[tuple[type[duckdb.Error], str, SqlState]] = [
+    (duckdb.ParserException, "", SqlState.SYNTAX_ERROR),
+    (duckdb.CatalogException, "Table with name", SqlState.UNDEFINED_TABLE),
+    (duckdb.CatalogException, "", SqlState.UNDEFINED_FUNCTION),
+    (duckdb.BinderException, "No function matches|Cannot compare|Could not choose", SqlState.UNDEFINED_FUNCTION),
+    (duckdb.BinderException, "Referenced column|does not have a column", SqlState.UNDEFINED_COLUMN),
+    (duckdb.BinderException, "Referenced table", SqlState.UNDEFINED_TABLE),
+    (duckdb.BinderException, "Ambiguous reference", SqlState.AMBIGUOUS_COLUMN),
+    (duckdb.BinderException, "GROUP BY|aggregate", SqlState.GROUPING_ERROR),
+    (duckdb.BinderException, "", SqlState.SYNTAX_ERROR_OR_ACCESS_RULE_VIOLATION),
+    (duckdb.ConversionException, "out of range", SqlState.NUMERIC_VALUE_OUT_OF_RANGE),
+    (duckdb.ConversionException, "", SqlState.INVALID_TEXT_REPRESENTATION),
+    (duckdb.OutOfRangeException, "", SqlState.NUMERIC_VALUE_OUT_OF_RANGE),
+    (duckdb.InvalidInputException, "Division by zero", SqlState.DIVISION_BY_ZERO),
+    (duckdb.InvalidInputException, "More than one row", SqlState.CARDINALITY_VIOLATION),
+    (duckdb.InvalidInputException, "", SqlState.DATA_EXCEPTION),
+    (duckdb.OutOfMemoryException, "", SqlState.OUT_OF_MEMORY),
+    (duckdb.PermissionException, "", SqlState.INSUFFICIENT_PRIVILEGE),
+    (duckdb.NotImplementedException, "", SqlState.FEATURE_NOT_SUPPORTED),
+    (duckdb.InterruptException, "", SqlState.QUERY_CANCELED),
+]
+"""The first row with the class of an error and a pattern in its message gives the state."""
+
+_OWN_MESSAGES = {
+    SqlState.DIVISION_BY_ZERO: "division by zero",
+    SqlState.CARDINALITY_VIOLATION: "more than one row returned by a subquery used as an expression",
+    SqlState.OUT_OF_MEMORY: "the query needs more memory than a connection may use: select fewer rows or columns",
+}
+"""DuckDB's messages for these states recommend settings that users cannot change."""
+
+_UNKNOWN_COLUMN = re.compile(r'(?:Referenced column|does not have a column named) "(.*?)"')
+_UNKNOWN_FUNCTION = re.compile(r"Function with name (.*) does not exist")
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The resources of one connection."""
+
+    memory_mb: int = 256
+    threads: int = 1
+    spill_directory: Path | None = None
+    """Sorts, joins and groups that exceed the memory continue in a directory below this one. Without it, they fail."""
+    spill_mb: int = 1024
+
+
+def _own_directory(parent: Path) -> tempfile.TemporaryDirectory[str] | None:
+    """None on a full disk. The connection then answers the queries that fit into its memory."""
+    try:
+        return tempfile.TemporaryDirectory(prefix="spill-", dir=parent)
+    except OSError as error:
+        if error.errno not in NO_SPACE:
+            raise
+        return None
+
+
+class Duck:
+    """A DuckDB that reads no file, loads no extension and opens no connection.
+
+    Even then, DuckDB permits files in its spill directory. So each connection has a directory of its own.
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        self._spill = None if limits.spill_directory is None else _own_directory(limits.spill_directory)
+        self._connection = duckdb.connect(
+            config={
+                "autoinstall_known_extensions": False,
+                "autoload_known_extensions": False,
+                "memory_limit": f"{limits.memory_mb}MiB",
+                "threads": limits.threads,
+                "async_threads": 0,
+                "temp_directory": self._spill.name if self._spill else "",
+                "max_temp_directory_size": f"{limits.spill_mb}MiB",
+            }
+        )
+        self._connection.execute(_MEANINGS + _PLANS + MACROS + _LOCKS)
+
+    def cursor(self, time_zone: str) -> duckdb.DuckDBPyConnection:
+        """A cursor for one statement. The sources that are registered in it end with it."""
+        cursor = self._connection.cursor()
+        cursor.execute(f"SET TimeZone = {duckdb.ConstantExpression(duckdb_zone(time_zone))}")
+        return cursor
+
+    def define_action(self, name: str, action: Callable[[int], bool]) -> None:
+        self._connection.create_function(
+            name, action, [duckdb.sqltypes.INTEGER], duckdb.sqltypes.BOOLEAN, side_effects=True
+        )
+
+    def has_spilled(self) -> bool:
+        """True while a query has temporary files. Any thread may ask."""
+        if self._spill is None:
+            return False
+        # With its first temporary file, DuckDB marks the directory as its own. That mark stays after the query.
+        return any(not file.name.endswith("_owner") for file in Path(self._spill.name).glob("*"))
+
+    def close(self) -> None:
+        self._connection.close()
+        if self._spill is not None:
+            self._spill.cleanup()
+
+
+def with_postgres_types(relation: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRelation:
+    """Cast the columns whose types PostgreSQL lacks. The columns lose their names."""
+    casts = [_cast_for(each) for each in relation.types]
+    if not any(casts):
+        return relation
+    columns = [f"CAST(#{at} AS {cast})" if cast else f"#{at}" for at, cast in enumerate(casts, 1)]
+    return relation.project(", ".join(columns))
+
+
+def arrow_type(kind: DuckDBPyType) -> pa.DataType:
+    """The type in which a column of `with_postgres_types` arrives."""
+    if kind.id == "list":
+        return pa.list_(arrow_type(_element_of(kind)))
+    if kind.id == "decimal":
+        digits = dict(kind.children)
+        return pa.decimal128(digits["precision"], digits["scale"])
+    return _ARROW_TYPES[kind.id]
+
+
+def _element_of(kind: DuckDBPyType) -> DuckDBPyType:
+    element = kind.children[0][1]
+    assert isinstance(element, DuckDBPyType)
+    return element
+
+
+def _cast_for(kind: DuckDBPyType) -> str | None:
+    if kind.id in _ARROW_TYPES or kind.id == "decimal":
+        return None
+    if kind.id == "list":
+        element = _element_of(kind)
+        cast = "VARCHAR" if element.id == "list" else _cast_for(element)
+        return f"{cast}[]" if cast else None
+    return _WIDER_TYPES.get(kind.id, "VARCHAR")
+
+
+def error_of(error: BaseException, columns: Iterable[str] = ()) -> PgError:
+    """Convert an error of DuckDB. While rows stream, pyarrow reports it with only its text.
+
+    `columns` are all those of the query's tables. DuckDB cannot suggest them, because it gets only those that are used.
+    """
+    kind, _, message = str(error).partition(" Error: ")
+    error_class = getattr(duckdb, kind.title().replace(" ", "") + "Exception", type(error))
+    # The rest quotes the translated statement, which the user has not written.
+    message = re.split(r"\n+LINE \d+:|\n\s*Candidate (?:functions|macros)", message or kind)[0]
+    for known_class, pattern, state in _STATES:
+        if issubclass(error_class, known_class) and re.search(pattern, message):
+            return PgError(state, _OWN_MESSAGES.get(state) or _with_own_hint(message, columns))
+    return PgError(SqlState.INTERNAL_ERROR, message)
+
+
+def _with_own_hint(message: str, columns: Iterable[str]) -> str:
+    """DuckDB always suggests a name, however different it is."""
+    first_line, _, hint = message.partition("\n")
+    suggested = re.findall(r'"(.*?)"', hint)
+    if unknown := _UNKNOWN_COLUMN.search(first_line):
+        return f'column "{unknown[1]}" does not exist{_suggestion(unknown[1], [*columns, *suggested])}'
+    if unknown := _UNKNOWN_FUNCTION.search(first_line):
+        return f"function {unknown[1]} does not exist{_suggestion(unknown[1], suggested)}"
+    return message
+
+
+def _suggestion(written: str, names: Iterable[str]) -> str:
+    others = {name.lower(): name for name in names if name.lower() != written.lower()}
+    close = get_close_matches(written.lower(), others, 1)
+    return f': did you mean "{others[close[0]]}"?' if close else ""

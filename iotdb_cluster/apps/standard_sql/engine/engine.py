@@ -1,0 +1,308 @@
+"""The engine of one connection."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from datetime import UTC, datetime
+from functools import partial
+from typing import NamedTuple, Protocol, Self
+
+import duckdb
+import pyarrow as pa
+from sqlglot import exp
+from sqlglot.errors import SqlglotError
+
+from iotdb_cluster.apps.standard_sql.engine.column_references import (
+    check_qualified_columns,
+    with_listed_names,
+    written_name,
+)
+from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits, error_of
+from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
+from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
+from iotdb_cluster.apps.standard_sql.engine.meanings.times import with_fixed_now
+from iotdb_cluster.apps.standard_sql.engine.names import Written
+from iotdb_cluster.apps.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
+from iotdb_cluster.apps.standard_sql.engine.parsing import Query, nested_too_deeply
+from iotdb_cluster.apps.standard_sql.engine.pushdown.planner import plan_scans
+from iotdb_cluster.apps.standard_sql.engine.pushdown.subqueries import can_be_constant, replace_subqueries
+from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.apps.standard_sql.engine.relations import named_tables
+from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
+from iotdb_cluster.apps.standard_sql.engine.schemas import ListTables, Schemas
+from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
+from iotdb_cluster.apps.standard_sql.engine.statement import Statement
+from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.zones import zone_named
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_of
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.errors import ClusterError
+
+_EXPLAIN_SCHEMA = pa.schema([("QUERY PLAN", pa.string())])
+
+
+class Extension(Protocol):
+    """Adds tables and functions to the engine. PostgreSQL's catalog is one."""
+
+    def rewrite(self, tree: exp.Expr) -> exp.Expr:
+        """Change a query before it is translated, or return another one. Its parameters are constants already."""
+
+    def table(self, schema: str | None, name: str) -> pa.Table | None:
+        """The rows of a table, or None to look among the user's tables."""
+
+
+class Description(NamedTuple):
+    parameters: tuple[pa.DataType, ...]
+    schema: pa.Schema
+
+
+class Rows:
+    """The result of a query. It is computed while it is read. No batch is empty, and names of columns may repeat."""
+
+    def __init__(
+        self,
+        schema: pa.Schema,
+        batches: Iterator[pa.RecordBatch],
+        step: Callable[[], AbstractContextManager[None]],
+        resources: ExitStack,
+    ) -> None:
+        self.schema = schema
+        self._batches = batches
+        self._step = step
+        self._resources = resources
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> pa.RecordBatch:
+        batch = None
+        try:
+            with self._step():
+                batch = next(filter(len, self._batches), None)
+        finally:
+            if batch is None:
+                self.close()
+        if batch is None:
+            raise StopIteration
+        return pa.record_batch(batch.columns, schema=self.schema)
+
+    def close(self) -> None:
+        """Stop the query. A second call does nothing."""
+        self._batches = iter(())
+        self._resources.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Engine:
+    """Runs the queries of one connection, for one thread at a time. All methods raise only `PgError`.
+
+    The caller opens and closes the `session`, which must have the current dialect.
+    """
+
+    def __init__(
+        self,
+        session: InternalSession,
+        limits: Limits | None = None,
+        extension: Extension | None = None,
+        *,
+        pushdown: bool = True,
+        list_tables: ListTables | None = None,
+    ) -> None:
+        self.search_path: list[str] = []
+        self.has_chosen_path = True
+        """False if the search path is simply all databases. Then a table that several of them have is ambiguous."""
+        self.extension = extension
+        self.pushdown = pushdown
+        """Without pushdown, DuckDB gets all rows and columns of each table. The results are the same."""
+        self._time_zone = "UTC"
+        self._interruption = Interruption()
+        self._reader = NodeReader(session, self._interruption)
+        self._schemas = Schemas(self._reader, list_tables or partial(ListingCache().tables, ""))
+        self._resolved: dict[tuple[Written | None, Written], Table | pa.Table] = {}
+        self._duck = Duck(limits or Limits())
+        self._shapes = Shapes()
+        self._is_in_call = False
+
+    @property
+    def time_zone(self) -> str:
+        return self._time_zone
+
+    @time_zone.setter
+    def time_zone(self, name: str) -> None:
+        zone = zone_named(name)
+        try:
+            self._duck.cursor(zone).close()
+        except duckdb.Error:
+            raise PgError(SqlState.INVALID_PARAMETER_VALUE, f'the time zone "{name}" is not supported') from None
+        self._time_zone = zone
+
+    def schemas(self) -> list[str]:
+        """A schema for each database that the user may see."""
+        with self._call():
+            return list(self._schemas.databases())
+
+    def tables(self, schema: str) -> Mapping[str, Table]:
+        with self._call():
+            return self._schemas.tables(schema)
+
+    def find_table(self, schema: str | None, name: str) -> Table:
+        """The table in a schema, or else in the search path. The names count as quoted."""
+        return self._find_table(Written(schema, is_quoted=True) if schema else None, Written(name, is_quoted=True))
+
+    def describe(self, query: Query, declared: Sequence[pa.DataType | None] = ()) -> Description:
+        """The types of the parameters and the columns of the result. No data is read."""
+        with closing(self._new_statement()) as statement, self._call(statement):
+            types = self._parameter_types(statement, query, declared)
+            tree = self._prepared(query, stand_ins(query.tree, types))
+            schema = self._bind(statement, tree, pushdown=False)
+            return Description(types, _EXPLAIN_SCHEMA if query.is_explain else schema)
+
+    def execute(self, query: Query, parameters: Sequence[Parameter] = ()) -> Rows:
+        """Start a query. Several results may be open at a time."""
+        with ExitStack() as resources:
+            statement = resources.enter_context(closing(self._new_statement()))
+            with self._call(statement):
+                if any(each.is_untyped for each in parameters):
+                    types = self._parameter_types(statement, query, [each.known_type for each in parameters])
+                    parameters = [Parameter(each.value, kind) for each, kind in zip(parameters, types, strict=False)]
+                tree = self._prepared(query, parameters)
+                if self.pushdown and any(isinstance(found, Table) for found in self._resolved.values()):
+                    replace_subqueries(tree, partial(self._rows_of, statement))
+                schema = self._bind(statement, tree, pushdown=self.pushdown)
+                if query.is_explain:
+                    schema = _EXPLAIN_SCHEMA
+                    batches = iter([pa.record_batch([[scan.describe() for scan in statement.scans]], schema=schema)])
+                else:
+                    batches = statement.start()
+            return Rows(schema, batches, partial(self._call, statement), resources.pop_all())
+
+    def may_maintain(self) -> bool:
+        """True if the user may see and stop the queries of all users."""
+        with self._call():
+            return self._reader.may_maintain()
+
+    def define_action(self, name: str, action: Callable[[int], bool]) -> None:
+        """Add a function that has an effect. DuckDB calls it only while a query runs, and not for a null."""
+        self._duck.define_action(name, action)
+
+    def interrupt(self) -> None:
+        """Make the running call raise `PgError`. Any thread may call this, and should repeat it until then."""
+        self._interruption.request()
+
+    def has_spilled(self) -> bool:
+        """True while a query has temporary files. Any thread may ask."""
+        return self._duck.has_spilled()
+
+    def close(self) -> None:
+        self._shapes.close()
+        self._duck.close()
+
+    def _new_statement(self) -> Statement:
+        return Statement(self._duck, self._time_zone, self._shapes, self._reader)
+
+    def _prepared(self, query: Query, parameters: Sequence[Parameter]) -> exp.Expr:
+        """A copy of the query with constants for all that depends on the session."""
+        tree = with_values(query.tree, parameters)
+        if self.extension is not None:
+            tree = self.extension.rewrite(tree)
+        check_qualified_columns(tree, self._resolve_known)
+        return with_listed_names(with_fixed_now(tree, datetime.now(UTC)), self._resolve)
+
+    def _bind(self, statement: Statement, tree: exp.Expr, *, pushdown: bool) -> pa.Schema:
+        """Make each table a source of the statement, and return the columns of the result."""
+        tables: list[tuple[exp.Table, Table]] = []
+        for node in named_tables(tree):
+            found = self._resolve(node)
+            if isinstance(found, Table):
+                tables.append((node, found))
+            else:
+                statement.read_rows(node, found)
+
+        if pushdown:
+            scans = plan_scans(tree, tables, statement)
+        else:
+            scans = [RowScan(Selection.of_all(table), table.schema.names) for _, table in tables]
+        for (node, _), scan in zip(tables, scans, strict=True):
+            statement.read_scan(node, scan)
+        return statement.bind(tree)
+
+    def _rows_of(self, outer: Statement, subquery: exp.Expr, most: int) -> pa.Table | None:
+        """Run a subquery before its query. If DuckDB refuses it, the whole query decides what that means."""
+        with closing(self._new_statement()) as statement, self._interruption.stoppable(statement.interrupt):
+            try:
+                schema = self._bind(statement, subquery, pushdown=True)
+            except (PgError, duckdb.DataError, duckdb.ProgrammingError):
+                # Usually, it names a column of the outer query.
+                self._interruption.check()
+                return None
+            if not all(map(can_be_constant, schema.types)):
+                return None
+            rows = statement.first_rows(most + 1)
+            self._interruption.check()
+            if rows is None or len(rows) > most:
+                return None
+            outer.earlier_scans += statement.scans
+            return rows
+
+    def _resolve(self, node: exp.Table) -> Table | pa.Table:
+        key = written_name(node.args["db"]) if node.db else None, written_name(node.this)
+        if key not in self._resolved:
+            rows = None if self.extension is None else self.extension.table(node.db or None, node.name)
+            self._resolved[key] = self._find_table(*key) if rows is None else rows
+        return self._resolved[key]
+
+    def _find_table(self, schema: Written | None, name: Written) -> Table:
+        with self._call():
+            return self._schemas.find(schema, name, self.search_path, has_order=self.has_chosen_path)
+
+    def _parameter_types(
+        self, statement: Statement, query: Query, declared: Sequence[pa.DataType | None]
+    ) -> tuple[pa.DataType, ...]:
+        types_in = partial(statement.types_in, schemas=self._columns_of)
+        tree = with_listed_names(query.tree, self._resolve_known)
+        return parameter_types(tree, query.parameter_count, declared, types_in)
+
+    def _columns_of(self, node: exp.Table) -> pa.Schema | None:
+        return None if (found := self._resolve_known(node)) is None else found.schema
+
+    def _resolve_known(self, node: exp.Table) -> Table | pa.Table | None:
+        """None for an unknown table. The extension may still remove it from the query."""
+        try:
+            return self._resolve(node)
+        except PgError as error:
+            if error.state is not SqlState.UNDEFINED_TABLE:
+                raise
+            return None
+
+    @contextmanager
+    def _call(self, statement: Statement | None = None) -> Iterator[None]:
+        """Surrounds each public call. The extension calls back, and must see the same tables as its statement."""
+        if self._is_in_call:
+            yield
+            return
+        self._is_in_call = True
+        try:
+            with self._interruption.stoppable(statement.interrupt if statement else lambda: None):
+                yield
+        except ClusterError as error:
+            raise pg_error_of(error) from None
+        except (duckdb.Error, pa.ArrowException, OSError) as error:
+            cause = statement.scan_error if statement else None
+            if isinstance(cause, ClusterError):
+                raise pg_error_of(cause) from None
+            columns = (name for table in self._resolved.values() for name in table.schema.names)
+            raise error_of(cause or error, columns) from cause or error
+        except SqlglotError as error:
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, str(error)) from None
+        except RecursionError:
+            raise nested_too_deeply() from None
+        finally:
+            # An idle connection must not keep a listing alive that the cache has replaced.
+            self._schemas.expire()
+            self._resolved.clear()
+            self._is_in_call = False

@@ -1,0 +1,46 @@
+"""Lets another thread stop the running call of an engine."""
+
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+
+class Interruption:
+    """Knows what the engine waits for at present, such as DuckDB or a node, and how to stop that."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._stops: list[Callable[[], None]] = []
+        self._is_requested = False
+
+    def request(self) -> None:
+        """Stop the running call, if there is one. DuckDB misses a request between two of its steps, so repeat it."""
+        with self._lock:
+            self._is_requested = bool(self._stops)
+            for stop in self._stops:
+                stop()
+
+    def check(self) -> None:
+        """Raise `PgError` if the running call should stop."""
+        if self._is_requested:
+            raise PgError(SqlState.QUERY_CANCELED, "canceling statement due to user request")
+
+    @contextmanager
+    def stoppable(self, stop: Callable[[], None]) -> Iterator[None]:
+        """Run a step that `stop` can end. Steps may nest. A request ends with the outermost step."""
+        with self._lock:
+            self._stops.append(stop)
+        try:
+            self.check()
+            yield
+        except Exception:
+            # Whatever a stopped step raises, the user should learn that it was canceled.
+            self.check()
+            raise
+        finally:
+            with self._lock:
+                self._stops.remove(stop)
+                if not self._stops:
+                    self._is_requested = False

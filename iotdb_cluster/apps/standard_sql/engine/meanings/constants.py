@@ -1,0 +1,67 @@
+"""Gives a type to a constant in quotes, or to a parameter. Its string is read as PostgreSQL reads that type."""
+
+import re
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
+from iotdb_cluster.apps.standard_sql.engine.meanings.array_literals import array_of
+from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER, Types
+from iotdb_cluster.apps.standard_sql.engine.meanings.rules import NUMBER, unsupported
+from iotdb_cluster.apps.standard_sql.engine.meanings.time_literals import time_text
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, without_parentheses
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+_WHOLE_NUMBER = re.compile(r"\s*[-+]?\d+\s*", re.ASCII)
+
+
+def typed_constant(node: exp.Expr, type_name: str | None, types: Types) -> exp.Expr:
+    """`node` must be untyped. It stays as it is if it becomes a string, or gets a type that only DuckDB has."""
+    constant = without_parentheses(node)
+    if type_name is None and NUMBER.fullmatch(constant.name) and "." in constant.name:
+        # DuckDB would round it if the other side turned out to be an integer.
+        raise unsupported(f"the type of '{constant.name[:100]}' is unknown: check the names beside it, or add a cast")
+    target = None if type_name is None else type_names.postgres_type(type_name)
+    if target is not None and PARAMETER in constant.meta:
+        types.of_parameters.setdefault(constant.meta[PARAMETER], target)
+    if target is None or target == type_names.TEXT:
+        return node
+    return null_of(target) if isinstance(constant, exp.Null) else _read(constant.name, target)
+
+
+def null_of(type_name: str) -> exp.Expr:
+    """`type_name` is a result of `postgres_type`."""
+    return cast(exp.Null(), _castable(type_name))
+
+
+def _castable(type_name: str) -> str:
+    """A decimal of DuckDB has a fixed number of digits, which is not known for all values of a type."""
+    return type_name.replace(type_names.NUMERIC, type_names.DOUBLE)
+
+
+def _read(text: str, type_name: str) -> exp.Expr:
+    if type_name.endswith("[]"):
+        element = type_name.removesuffix("[]")
+        items = [_read(each.name, element) if each.is_string else each for each in array_of(text).expressions]
+        return cast(exp.Array(expressions=items), _castable(type_name))
+    if type_name in type_names.INTEGERS and not _WHOLE_NUMBER.fullmatch(text):
+        message = f'invalid input syntax for an integer: "{text[:100]}": for a decimal, add the cast ::numeric'
+        raise PgError(SqlState.INVALID_TEXT_REPRESENTATION, message)
+    if type_name == type_names.NUMERIC and NUMBER.fullmatch(text):
+        number = exp.Literal.number(text)
+        return exp.paren(number, copy=False) if "." in text else cast(number, "DECIMAL(38, 0)")
+    if type_name == type_names.BLOB:
+        return _bytes_of(text)
+    if type_name in (type_names.DATE, *type_names.TIMESTAMPS):
+        text = time_text(text, type_name)
+    elif type_name == type_names.BOOLEAN:
+        text = {"on": "true", "off": "false"}.get(text.strip().lower(), text.strip())
+    return cast(exp.Literal.string(text), _castable(type_name))
+
+
+def _bytes_of(text: str) -> exp.Expr:
+    is_hex = re.fullmatch(r"\\x([0-9a-fA-F]{2})*", text) is not None
+    if "\\" in text and not is_hex:
+        message = f"the bytea \"{text[:100]}\" is not supported: write two hex digits for each byte, as in '\\x00ff'"
+        raise PgError(SqlState.INVALID_TEXT_REPRESENTATION, message)
+    return call("unhex", exp.Literal.string(text[2:] if is_hex else text.encode().hex()))

@@ -1,0 +1,163 @@
+"""Finds the type of an expression, for the rules that depend on it.
+
+`scopes` gives the types of columns. For the rest, DuckDB binds the expression with typed nulls in place of its columns.
+So no list of functions and operators is needed, and the type is the one that the query will have.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterable
+
+from sqlglot import exp
+from sqlglot.errors import SqlglotError
+
+from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
+from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import Output, Schemas, Scopes
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, to_sql, without_parentheses
+
+PARAMETER = "parameter"
+"""The key under which the stand-in for a parameter without a type notes the parameter's number."""
+
+_TYPE = "type"
+"""The key under which an expression notes its type. So each part of a query is bound only once."""
+
+_NULL = '"NULL"'
+
+_CAST_TYPES = {
+    exp.DType.BOOLEAN: type_names.BOOLEAN,
+    exp.DType.SMALLINT: type_names.SMALLINT,
+    exp.DType.INT: type_names.INTEGER,
+    exp.DType.BIGINT: type_names.BIGINT,
+    exp.DType.FLOAT: type_names.REAL,
+    exp.DType.DOUBLE: type_names.DOUBLE,
+    exp.DType.TEXT: type_names.TEXT,
+    exp.DType.VARCHAR: type_names.TEXT,
+    exp.DType.VARBINARY: type_names.BLOB,
+    exp.DType.DATE: type_names.DATE,
+    exp.DType.TIME: type_names.TIME,
+    exp.DType.TIMESTAMP: type_names.TIMESTAMP,
+    exp.DType.TIMESTAMPNTZ: type_names.TIMESTAMP,
+    exp.DType.TIMESTAMPTZ: type_names.TIMESTAMPTZ,
+    exp.DType.INTERVAL: type_names.INTERVAL,
+}
+
+Binder = Callable[[str], str | None]
+"""Gives DuckDB's type of an expression without columns, or None if DuckDB refuses it."""
+
+
+class Types:
+    """The types in one tree, by DuckDB's names. Rules must have rewritten an expression before its type is asked."""
+
+    def __init__(self, tree: exp.Expr, schemas: Schemas, bind: Binder) -> None:
+        self.scopes = Scopes(tree, schemas)
+        self.of_parameters: dict[int, str] = {}
+        """For each parameter without a type, the type that its first use has given it."""
+        self._bind = bind
+        self._bound: dict[str, str | None] = {}
+        self._open: set[int] = set()
+        self._of_outputs: dict[int, str] = {}
+
+    def of(self, node: exp.Expr) -> str | None:
+        """None if the type is unknown. Nearly always, DuckDB then refuses the query."""
+        node = without_parentheses(node)
+        if _TYPE not in node.meta:
+            node.meta[_TYPE] = self._find(node)
+        found: str | None = node.meta[_TYPE]
+        return found
+
+    def common(self, nodes: Iterable[exp.Expr]) -> str | None:
+        """The type that holds the values of all expressions. Constants in quotes count only if there are no others."""
+        typed = [node for node in nodes if not is_untyped(node)]
+        names = dict.fromkeys(name for node in typed if (name := self.of(node)) != _NULL)
+        if len(names) <= 1 or None in names:
+            return None if None in names else next(iter(names), type_names.TEXT)
+        return self._ask(call("coalesce", *[cast(exp.Null(), name) for name in names if name]))
+
+    def of_output(self, output: Output) -> str | None:
+        if isinstance(output.origin, str):
+            return output.origin
+        # In `(SELECT x AS x)`, the search for the second x also meets the first one.
+        key = id(output.origin)
+        if key not in self._of_outputs and key not in self._open:
+            self._open.add(key)
+            if (found := self.common(output.origin())) is not None:
+                self._of_outputs[key] = found
+            self._open.remove(key)
+        return self._of_outputs.get(key)
+
+    def _find(self, node: exp.Expr) -> str | None:
+        if isinstance(node, exp.Column):
+            found = (self.of_output(output) for outputs in self.scopes.candidates(node) for output in outputs)
+            return next(filter(None, found), None)
+        if isinstance(node, exp.Query):
+            return next(map(self.of_output, self.scopes.outputs(node)), None)
+        if isinstance(node, exp.Predicate | exp.Connector | exp.Not | exp.Boolean):
+            return type_names.BOOLEAN
+        if isinstance(node, exp.Interval):
+            return type_names.INTERVAL
+        if isinstance(node, exp.Cast):
+            return plain_type(node.to) or self._ask(exp.Cast(this=exp.Null(), to=node.to.copy()))
+        if node.is_string:
+            return type_names.TEXT
+        if isinstance(node, exp.Literal) and node.is_int and len(node.name) < 10:
+            return type_names.INTEGER
+        try:
+            probe = self._without_columns(node)
+        except SqlglotError:
+            # sqlglot cannot write each of DuckDB's nested types.
+            return None
+        return None if probe is None else self._ask(probe)
+
+    def _without_columns(self, root: exp.Expr) -> exp.Expr | None:
+        """A copy in which typed nulls replace the columns, the subqueries and all parts with a known type."""
+        holder = exp.Paren()
+        pending: deque[tuple[exp.Expr, exp.Expr]] = deque([(exp.Paren(), holder)])
+        pending[0][0].args["this"] = root
+        while pending:
+            original, copy = pending.popleft()
+            for key, value in original.args.items():
+                # The frame of a window does not change the type, and may name a window that the copy lacks.
+                if isinstance(original, exp.Window) and key not in ("this", "over"):
+                    continue
+                parts = []
+                for part in value if isinstance(value, list) else [value]:
+                    if not isinstance(part, exp.Expr):
+                        parts.append(part)
+                    elif part is root or not _is_replaced(part):
+                        parts.append(type(part)())
+                        pending.append((part, parts[-1]))
+                    elif (name := self.of(part)) is None:
+                        return None
+                    else:
+                        parts.append(_null_of(name, is_query=isinstance(part, exp.Select | exp.SetOperation)))
+                copy.set(key, parts if isinstance(value, list) else parts[0])
+        return holder
+
+    def _ask(self, probe: exp.Expr) -> str | None:
+        sql = to_sql(probe)
+        if sql not in self._bound:
+            self._bound[sql] = self._bind(sql)
+        return self._bound[sql]
+
+
+def is_untyped(node: exp.Expr) -> bool:
+    """True for a constant in quotes and for a parameter without a type. Their place in the query gives them one."""
+    node = without_parentheses(node)
+    if isinstance(node, exp.Null):
+        return PARAMETER in node.meta
+    return node.is_string or isinstance(node, exp.RawString | exp.ByteString)
+
+
+def plain_type(target: exp.Expr) -> str | None:
+    """The name of the type in a cast, if it is a usual one that has no precision."""
+    return None if target.expressions else _CAST_TYPES.get(target.this)
+
+
+def _is_replaced(node: exp.Expr) -> bool:
+    """Constants stay, because some functions need them, such as `round` for its digits."""
+    is_constant = isinstance(node, exp.Literal | exp.Null)
+    return isinstance(node, exp.Column | exp.Query) or (_TYPE in node.meta and not is_constant)
+
+
+def _null_of(name: str, *, is_query: bool) -> exp.Expr:
+    null = exp.Null() if name == _NULL else cast(exp.Null(), name)
+    return exp.Select(expressions=[null]) if is_query else null

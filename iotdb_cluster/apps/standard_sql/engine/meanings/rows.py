@@ -1,0 +1,92 @@
+"""Comparisons with rows and arrays, names of columns, and FETCH."""
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.meanings.array_literals import array_of
+from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
+from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules, unsupported
+from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import is_recursion
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import decimals_of
+from iotdb_cluster.apps.standard_sql.engine.templates import filled, function_name, without_parentheses
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+
+def _equality(node: exp.EQ | exp.NEQ) -> exp.Expr:
+    is_equal = isinstance(node, exp.EQ)
+    left, right = node.this, node.expression
+    if isinstance(left, exp.Tuple) and isinstance(right, exp.Tuple):
+        test = _equal_rows(left, right)
+    elif isinstance(right, exp.Any if is_equal else exp.All) and without_parentheses(right.this).is_string:
+        test = _is_element(left, without_parentheses(right.this).name)
+    else:
+        return node
+    return test if is_equal else exp.paren(exp.Not(this=test), copy=False)
+
+
+def _is_element(value: exp.Expr, array: str) -> exp.Expr:
+    """`= ANY('{1,2}')`. In a list after IN, the strings take the type of the value."""
+    elements = array_of(array).expressions
+    return exp.paren(exp.In(this=value, expressions=elements) if elements else exp.false(), copy=False)
+
+
+def _equal_rows(left: exp.Expr, right: exp.Expr) -> exp.Expr:
+    """`(a, b) = (c, d)`. In a row, DuckDB takes null for a value that equals itself."""
+    if len(left.expressions) != len(right.expressions):
+        raise PgError(SqlState.SYNTAX_ERROR, "unequal number of entries in row expressions")
+    pairs = zip(left.expressions, right.expressions, strict=True)
+    return exp.paren(exp.and_(*[filled("_0 = _1", *pair) for pair in pairs]), copy=False)
+
+
+def _null_test(node: exp.Is) -> exp.Expr:
+    """A row is null if all its values are, and it is not null if none is."""
+    row = without_parentheses(node.this)
+    if not isinstance(node.expression, exp.Null) or not (isinstance(row, exp.Tuple) or function_name(row) == "row"):
+        return node
+    template = "_0 IS NOT NULL" if node.args.get("negate") else "_0 IS NULL"
+    return exp.paren(exp.and_(exp.true(), *[filled(template, value) for value in row.expressions]), copy=False)
+
+
+def _recursion(node: exp.Union, types: Types) -> exp.Expr:
+    """DuckDB would round the values of each step to the type of the first row."""
+    if is_recursion(node):
+        for first, later in zip(types.scopes.outputs(node.this), types.scopes.outputs(node.expression), strict=False):
+            kept, needed = decimals_of(types.of_output(first)), decimals_of(types.of_output(later))
+            if kept is not None and needed is not None and needed > kept:
+                raise unsupported("a recursive query adds decimals to a value: cast its start to double precision")
+    return node
+
+
+def _fetch(node: exp.Fetch) -> exp.Expr:
+    options = node.args.get("limit_options")
+    if options is not None and (options.args.get("with_ties") or options.args.get("percent")):
+        raise unsupported("FETCH takes only a number of rows: for ties, use rank() OVER (ORDER BY ...)")
+    return node
+
+
+def _json_aggregate(node: exp.JSONArrayAgg) -> exp.Expr:
+    """sqlglot renames the function, so DuckDB's error would have a name that the user has not written."""
+    raise PgError(SqlState.UNDEFINED_FUNCTION, "function json_agg does not exist: use to_json(array_agg(value))")
+
+
+def _column(node: exp.Column, types: Types) -> exp.Expr:
+    """`works.press.time`. A table keeps its name as an alias, which has no schema."""
+    spellings = sorted({output.name for output in next(types.scopes.candidates(node), ())})
+    if len(spellings) > 1:
+        # DuckDB ignores the case, and would take the first one.
+        text = f"the columns {' and '.join(spellings)} differ only in case: give one of them another name"
+        raise PgError(SqlState.AMBIGUOUS_COLUMN, text)
+    node.set("db", None)
+    node.set("catalog", None)
+    return node
+
+
+RULES = Rules(
+    nodes={
+        exp.EQ: _equality,
+        exp.NEQ: _equality,
+        exp.Fetch: _fetch,
+        exp.Is: _null_test,
+        exp.JSONArrayAgg: _json_aggregate,
+    },
+    typed={exp.Column: _column, exp.Union: _recursion},
+)

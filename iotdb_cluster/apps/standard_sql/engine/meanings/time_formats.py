@@ -1,0 +1,96 @@
+"""Converts the patterns of `to_char`, `to_date` and `to_timestamp` to those of `strftime`."""
+
+import re
+from collections.abc import Iterator
+from functools import reduce
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+_NUMBERS = {
+    "YYYY": "%Y",
+    "IYYY": "%G",
+    "YY": "%y",
+    "MM": "%m",
+    "DDD": "%j",
+    "DD": "%d",
+    "IW": "%V",
+    "ID": "%u",
+    "HH24": "%H",
+    "HH12": "%I",
+    "HH": "%I",
+    "MI": "%M",
+    "SS": "%S",
+    "MS": "%g",
+    "US": "%f",
+    "FMMM": "%-m",
+    "FMDD": "%-d",
+    "FMHH24": "%-H",
+    "FMHH12": "%-I",
+}
+_WORDS = {"FMMonth": "%B", "FMDay": "%A", "Month": "%B", "Day": "%A", "Mon": "%b", "Dy": "%a", "AM": "%p", "PM": "%p"}
+"""The case of these patterns is that of the result."""
+
+_PADDED = ("Month", "Day")
+_PADDED_LENGTH = 9
+"""PostgreSQL fills these names with spaces, to the length of September and Wednesday."""
+
+_CODES = _NUMBERS | {pattern.lower(): code for pattern, code in _NUMBERS.items()} | _WORDS | {"%": "%%"}
+
+_PART = re.compile(
+    r'"(?P<quoted>[^"\\]*)"|(?!SSSS|ssss|IDDD|iddd)(?P<pattern>{})|(?P<plain>[^A-Za-z"\\]|Z\Z)'.format(
+        "|".join(sorted(_CODES, key=len, reverse=True))
+    )
+)
+
+
+class _FormatPart(NamedTuple):
+    code: str
+    is_padded: bool = False
+
+
+def parsed_time(value: exp.Expr, text: str) -> exp.Expr:
+    """The time that a string has in the format `text`."""
+    return call("strptime", value, exp.Literal.string("".join(part.code for part in _parts_of(text))))
+
+
+def formatted_time(time: exp.Expr, text: str) -> exp.Expr:
+    """`to_char`. `strftime` cannot pad a name, so each padded name needs a call of its own."""
+    runs: list[_FormatPart] = []
+    for part in _parts_of(text):
+        if not runs or part.is_padded or runs[-1].is_padded:
+            runs.append(part)
+        else:
+            runs[-1] = _FormatPart(runs[-1].code + part.code)
+    if not runs:
+        return cast(exp.Null(), "TEXT")
+    strings = [_formatted_run(time.copy(), run) for run in runs]
+    return exp.paren(reduce(lambda left, right: exp.DPipe(this=left, expression=right), strings), copy=False)
+
+
+def _formatted_run(time: exp.Expr, run: _FormatPart) -> exp.Expr:
+    string = call("strftime", time, exp.Literal.string(run.code))
+    if not run.is_padded:
+        return string
+    return call("rpad", string, exp.Literal.number(_PADDED_LENGTH), exp.Literal.string(" "))
+
+
+def _parts_of(text: str) -> Iterator[_FormatPart]:
+    """Raises `PgError` for a pattern that `strftime` lacks, because PostgreSQL would not copy its letters."""
+    at = 0
+    while at < len(text):
+        found = _PART.match(text, at)
+        if found is None:
+            raise PgError(
+                SqlState.FEATURE_NOT_SUPPORTED,
+                f'the format "{text}" is not supported at "{text[at:]}": put other letters in double quotes, '
+                f"and use only {', '.join([*_NUMBERS, *_WORDS])}",
+            )
+        if found["pattern"]:
+            yield _FormatPart(_CODES[found["pattern"]], is_padded=found["pattern"] in _PADDED)
+        else:
+            yield _FormatPart((found["plain"] or found["quoted"]).replace("%", "%%"))
+        at = found.end()

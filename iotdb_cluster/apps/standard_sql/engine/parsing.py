@@ -1,0 +1,187 @@
+"""Turns the text of a query into a tree, and refuses all other statements."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import pairwise
+
+import sqlglot
+from sqlglot import exp
+from sqlglot.tokens import Token, TokenType  # type: ignore[attr-defined]
+
+from iotdb_cluster.apps.standard_sql.engine.column_names import name_columns
+from iotdb_cluster.apps.standard_sql.engine.templates import UNPARSED, function_name
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, write_refused
+
+MAX_PARAMETERS = 65_535
+"""The protocol counts parameters in 16 bits."""
+
+_CACHED_CHARACTERS = 20_000
+_NODES_A_TOKEN = 20
+"""sqlglot parses some forms twice, such as `ARRAY[...]`. If they nest, only this limit bounds its work."""
+
+_POSTGRES = sqlglot.Dialect.get_or_raise("postgres")
+
+_QUERIES = frozenset({"SELECT", "WITH", "VALUES", "TABLE", "("})
+_WRITES = frozenset(
+    {"INSERT", "UPDATE", "DELETE", "MERGE", "COPY", "TRUNCATE", "CREATE", "ALTER", "DROP", "COMMENT", "GRANT", "REVOKE"}
+    | {"VACUUM", "ANALYZE", "REINDEX", "CLUSTER", "REFRESH", "LOCK", "CALL", "DO", "NOTIFY", "IMPORT", "CHECKPOINT"}
+    | {"LOAD", "INSTALL", "ATTACH", "DETACH", "EXPORT", "PRAGMA"}
+)
+
+_UNPARSED_FUNCTIONS = frozenset(
+    {"date_bin", "date_part", "date_trunc", "make_interval", "substr", "to_char", "to_date", "to_timestamp", "to_hex"}
+)
+"""sqlglot would lose or change arguments of these functions."""
+
+_STRINGS = (TokenType.STRING, TokenType.BYTE_STRING, TokenType.HEREDOC_STRING, TokenType.UNICODE_STRING)
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    """A parsed query. Connections share it, so its `tree` must not be changed."""
+
+    tree: exp.Expr
+    parameter_count: int
+    is_explain: bool = False
+
+
+def parse(text: str) -> Query:
+    """Parse one query, or EXPLAIN of one. Raises `PgError` for anything else."""
+    return _cached(text) if len(text) <= _CACHED_CHARACTERS else _parse(text)
+
+
+def nested_too_deeply() -> PgError:
+    return PgError(SqlState.STATEMENT_TOO_COMPLEX, "the statement is nested too deeply: divide it with WITH")
+
+
+def _parse(text: str) -> Query:
+    try:
+        return _query_of(text)
+    except sqlglot.ParseError as error:
+        if isinstance(error.__context__, RecursionError) or str(error).startswith("Maximum number of AST nodes"):
+            raise nested_too_deeply() from None
+        near = error.errors[0].get("highlight") if error.errors else None
+        message = f'syntax error at or near "{near}"' if near else f"syntax error: {error}"
+        raise PgError(SqlState.SYNTAX_ERROR, message) from None
+    except sqlglot.TokenError:
+        raise PgError(SqlState.SYNTAX_ERROR, "syntax error: a quote or a comment is not closed") from None
+    except RecursionError:
+        raise nested_too_deeply() from None
+
+
+_cached = lru_cache(256)(_parse)
+
+
+def _query_of(text: str) -> Query:
+    tokens = _POSTGRES.tokenize(text)
+    is_explain = bool(tokens) and _word(tokens[0]) == "EXPLAIN"
+    if is_explain:
+        # sqlglot takes all that follows EXPLAIN for one string.
+        text = text[tokens[0].end + 1 :]
+        tokens = _POSTGRES.tokenize(text)
+    while tokens and tokens[-1].token_type is TokenType.SEMICOLON:
+        tokens.pop()
+    _check_first_word(tokens, is_explain=is_explain)
+
+    tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(_prepared(tokens), text)
+    if others:
+        raise PgError(SqlState.SYNTAX_ERROR, "only one statement is possible here")
+    assert tree is not None, "the statement has a first word"
+    _check_only_reads(tree)
+    for identifier in tree.find_all(exp.Identifier):
+        if not identifier.quoted:
+            identifier.set("this", identifier.name.lower())
+    for function in list(tree.find_all(exp.Anonymous)):
+        # sqlglot takes `ALL(array)` for the call of a function.
+        if function_name(function) == "all" and len(function.expressions) == 1:
+            function.replace(exp.All(this=exp.Paren(this=function.expressions[0])))
+    name_columns(tree, text)
+    return Query(tree, _parameter_count(tree), is_explain)
+
+
+def _check_first_word(tokens: Sequence[Token], *, is_explain: bool) -> None:
+    if not tokens:
+        raise PgError(SqlState.SYNTAX_ERROR, "syntax error at end of input")
+    first = _word(tokens[0])
+    if is_explain and first in ("ANALYZE", "VERBOSE"):
+        raise PgError(SqlState.FEATURE_NOT_SUPPORTED, "EXPLAIN takes no options: write EXPLAIN SELECT ...")
+    if first in _WRITES:
+        raise write_refused(first)
+    if first not in _QUERIES:
+        raise PgError(SqlState.SYNTAX_ERROR, f'syntax error at or near "{tokens[0].text[:100]}"')
+
+
+def _check_only_reads(tree: exp.Expr) -> None:
+    for node in tree.walk():
+        if isinstance(node, exp.Into):
+            raise write_refused("SELECT INTO")
+        if isinstance(node, exp.Lock):
+            raise write_refused("SELECT FOR UPDATE")
+        if isinstance(node, exp.DML | exp.DDL | exp.Command):
+            raise write_refused(node.key.upper())
+    if not isinstance(tree, exp.Query | exp.Values):
+        raise PgError(SqlState.SYNTAX_ERROR, "syntax error: the statement is no query")
+
+
+def _prepared(tokens: Sequence[Token]) -> list[Token]:
+    _rename_position_calls(tokens)
+    prepared = list(_unqualified(tokens))
+    _check_interval_fields(prepared)
+    for token, following in pairwise(prepared):
+        if following.token_type is TokenType.L_PAREN and _word(token).lower() in _UNPARSED_FUNCTIONS:
+            token.text = UNPARSED + token.text
+        if following.token_type is TokenType.L_BRACKET and token.token_type is TokenType.OBJECT_IDENTIFIER:
+            # sqlglot cannot parse `oid[]`. An oid is an unsigned integer, which PostgreSQL has under no other name.
+            token.token_type, token.text = TokenType.UINT, "UINT"
+        if token.token_type is TokenType.ALIAS and following.token_type is TokenType.SELECT:
+            # In a query, this can only be the name of a column. Metabase has one.
+            following.token_type = TokenType.VAR
+    return prepared
+
+
+def _rename_position_calls(tokens: Sequence[Token]) -> None:
+    """In quotes or after its schema, `position(string, part)` is `strpos`. sqlglot would swap its arguments."""
+    for previous, name, following in zip(tokens, tokens[1:], tokens[2:], strict=False):
+        is_plain_name = name.token_type is TokenType.IDENTIFIER or previous.token_type is TokenType.DOT
+        if is_plain_name and _word(name) == "POSITION" and following.token_type is TokenType.L_PAREN:
+            name.text = "strpos"
+
+
+def _check_interval_fields(tokens: Sequence[Token]) -> None:
+    """PostgreSQL cuts `interval '1.5' hour` to whole hours. In sqlglot's tree, it equals `interval '1.5 hour'`."""
+    for keyword, value, field in zip(tokens, tokens[1:], tokens[2:], strict=False):
+        is_interval = keyword.token_type is TokenType.INTERVAL and value.token_type is TokenType.STRING
+        is_cut = is_interval and _word(field) in ("YEAR", "MONTH", "DAY", "HOUR", "MINUTE")
+        if is_cut and field.token_type is not TokenType.IDENTIFIER and not value.text.strip(" +-").isdigit():
+            text = f"only a whole number may stand before {_word(field)}: put the unit in the string, as in '1.5 hours'"
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, text)
+
+
+def _unqualified(tokens: Sequence[Token]) -> Iterator[Token]:
+    """The tokens without `pg_catalog.`, and with `OPERATOR(pg_catalog.~)` as `~`."""
+    words = [_word(token) for token in tokens]
+    at = 0
+    while at < len(tokens):
+        if words[at : at + 4] == ["OPERATOR", "(", "PG_CATALOG", "."] and ")" in words[at:]:
+            end = words.index(")", at)
+            yield from tokens[at + 4 : end]
+            at = end + 1
+        elif words[at : at + 2] == ["PG_CATALOG", "."]:
+            at += 2
+        else:
+            yield tokens[at]
+            at += 1
+
+
+def _word(token: Token) -> str:
+    return "" if token.token_type in _STRINGS else token.text.upper()
+
+
+def _parameter_count(tree: exp.Expr) -> int:
+    count = 0
+    for node in tree.find_all(exp.Parameter, exp.Placeholder):
+        if not (node.name.isascii() and node.name.isdigit() and 1 <= int(node.name) <= MAX_PARAMETERS):
+            raise PgError(SqlState.SYNTAX_ERROR, f'syntax error at or near "{node.sql()}": parameters are $1, $2, ...')
+        count = max(count, int(node.name))
+    return count

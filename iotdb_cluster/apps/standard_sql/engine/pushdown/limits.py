@@ -1,0 +1,163 @@
+"""Recognizes queries that need only the newest or the oldest rows or buckets: ORDER BY the time with LIMIT."""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+import pyarrow as pa
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import plain_type
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import INTEGERS
+from iotdb_cluster.apps.standard_sql.engine.pushdown.buckets import bucket_in
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
+    clauses_of,
+    column_in,
+    has_independent_rows,
+    has_only,
+    is_scalar,
+    sort_key,
+    unqualified,
+    where_of,
+)
+from iotdb_cluster.apps.standard_sql.engine.scans.limits import WindowLimit
+from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
+from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
+from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
+from iotdb_cluster.apps.standard_sql.engine.templates import call, column, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TimeRange, first_time_from
+from iotdb_cluster.types.devices import RowLimit
+from iotdb_cluster.types.precision import Precision
+
+COUNT_MAX = 1_000_000
+"""A larger limit is only a tool's guard against endless results."""
+
+SAMPLE_ROWS = (2_000, 50_000)
+"""So many rows at one end are searched for those that meet a condition which the nodes cannot test."""
+_SAMPLE_MAX_BYTES = 16_000_000
+
+_CLAUSES = ("expressions", "from_", "where", "with_", "order", "limit", "offset")
+
+
+class _Head(NamedTuple):
+    """A SELECT needs only its first `row_count` rows, and orders them by `key` before anything else."""
+
+    key: exp.Expr
+    row_count: int
+    is_descending: bool
+
+
+def with_row_limit(rows: RowScan, select: exp.Select, statement: Statement) -> RowScan | None:
+    """The scan for a SELECT that returns its first rows in the order of time. None for any other SELECT."""
+    table = rows.selection.table
+    head = _head_of(select)
+    if head is None or not has_only(select, *_CLAUSES) or not all(map(is_scalar, clauses_of(select))):
+        return None
+    name = column_in(head.key, table)
+    if not table.is_time(name):
+        return None
+    limit = RowLimit(head.row_count, is_newest=head.is_descending)
+    # Rows of one microsecond have the same `time`, so further columns would choose among them.
+    has_ties = name == TIME and table.precision is Precision.NS and len(select.args["order"].expressions) > 1
+    if has_ties or where_of(select):
+        times = _sampled_times(rows.selection, where_of(select), limit, statement)
+        return replace(rows, selection=rows.selection.within(times))
+    return replace(rows, limit=limit)
+
+
+def window_limit(select: exp.Select, table: Table, statement: Statement) -> WindowLimit | None:
+    """The limit for a SELECT that is ordered by a bucket, and has at least one row for each bucket with data."""
+    head = _head_of(select)
+    if head is None or not _keeps_all_buckets(select):
+        return None
+    precision = table.precision
+    if column_in(head.key, table) == TIME:
+        return WindowLimit(head.row_count, precision.per_second, 0, is_newest=head.is_descending)
+    bucket = bucket_in(head.key, table, statement)
+    if bucket is None or bucket.span_us is None:
+        return None
+    windows = bucket.windows
+    width = first_time_from(bucket.span_us, precision)
+    if windows.width_us == bucket.span_us and not windows.depend_on_zone and not windows.width_us % SECOND_US:
+        origin = first_time_from(windows.origin_us, precision) % width
+        return WindowLimit(head.row_count, width, origin, is_newest=head.is_descending)
+    # A bucket meets at most two windows of its span. So twice as many windows hold enough whole buckets.
+    return WindowLimit(2 * head.row_count, width, 0, is_newest=head.is_descending)
+
+
+def _keeps_all_buckets(select: exp.Select) -> bool:
+    """True if no bucket is filtered out, and the rows of a bucket do not depend on other buckets."""
+    if where_of(select) or not has_only(select, *_CLAUSES, "group", "distinct"):
+        return False
+    if (distinct := select.args.get("distinct")) is not None:
+        # DuckDB also accepts an order by an expression that DISTINCT does not select.
+        key = sort_key(select.args["order"].expressions[0].this, select)
+        if distinct.args.get("on") or key not in [item.unalias() for item in select.expressions]:
+            return False
+    return has_independent_rows(select)
+
+
+def _head_of(select: exp.Select) -> _Head | None:
+    order = select.args.get("order")
+    count = row_count_of(select)
+    if order is None or count is None or not 0 < count <= COUNT_MAX:
+        return None
+    first = order.expressions[0]
+    key = sort_key(first.this, select)
+    return None if key is None else _Head(key, count, bool(first.args.get("desc")))
+
+
+def row_count_of(select: exp.Select) -> int | None:
+    """The sum of LIMIT and OFFSET, if both are plain numbers."""
+    limit = select.args.get("limit")
+    if limit is None or not has_only(limit, "expression", "count", "direction", "limit_options"):
+        return None
+    options = limit.args.get("limit_options")
+    if options is not None and not has_only(options, "rows"):
+        return None
+    # FETCH FIRST ROW ONLY has no number.
+    count = _number_in(limit.expression or limit.args.get("count") or exp.Literal.number(1))
+    offset = select.args.get("offset")
+    skipped = 0 if offset is None else _number_in(offset.expression)
+    return None if count is None or skipped is None else count + skipped
+
+
+def _number_in(node: exp.Expr) -> int | None:
+    node = without_parentheses(node)
+    while isinstance(node, exp.Cast) and plain_type(node.to) in INTEGERS:
+        node = node.this
+    is_number = isinstance(node, exp.Literal) and node.name.isascii() and node.name.isdigit() and len(node.name) < 19
+    return int(node.name) if is_number else None
+
+
+def _sampled_times(
+    selection: Selection, conditions: list[exp.Expr], limit: RowLimit, statement: Statement
+) -> TimeRange:
+    """A range at one end that has enough rows which meet the conditions. It has all times if samples find too few."""
+    table = selection.table
+    names = {TIME, *[table.column_named(each.name) for node in conditions for each in node.find_all(exp.Column)]}
+    if None in names:
+        return TimeRange()
+    query = exp.select(call("epoch_us", column(TIME))).from_(GIVEN).where(*map(unqualified, conditions))
+    query = query.order_by(exp.Ordered(this=column(TIME), desc=limit.is_newest)).limit(1).offset(limit.count - 1)
+    columns = [name for name in table.schema.names if name in names]
+    for size in [size for size in SAMPLE_ROWS if size >= limit.count]:
+        sample = _sample(RowScan(selection, columns, limit=replace(limit, count=size)), statement)
+        if found := statement.evaluate(query, sample):
+            micros = TimeRange(first=found[0][0]) if limit.is_newest else TimeRange(last=found[0][0])
+            return TimeRange.of_micros(micros, table.precision)
+        if len(sample) < size:
+            break
+    return TimeRange()
+
+
+def _sample(scan: RowScan, statement: Statement) -> pa.Table:
+    """Any of the selected rows prove that a range has enough. So the sample may end early."""
+    batches = []
+    size = 0
+    for batch in scan.batches(statement.reader):
+        batches.append(batch)
+        size += batch.nbytes
+        if size > _SAMPLE_MAX_BYTES:
+            break
+    return pa.Table.from_batches(batches, scan.schema)

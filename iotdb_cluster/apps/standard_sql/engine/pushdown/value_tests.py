@@ -1,0 +1,134 @@
+"""Turns a condition on fields into tests that the nodes apply, and by which they skip parts of files."""
+
+import math
+import re
+from collections.abc import Sequence
+from decimal import Decimal
+
+import pyarrow as pa
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import name_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import Comparison, comparison_in
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in
+from iotdb_cluster.apps.standard_sql.engine.statement import Statement
+from iotdb_cluster.apps.standard_sql.engine.tables import Field, Table
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, without_parentheses
+from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTest
+from iotdb_cluster.types.filters import CompareOp
+
+Constant = bool | int | float | bytes
+
+_NEGATED = {
+    CompareOp.EQ: CompareOp.NEQ,
+    CompareOp.NEQ: CompareOp.EQ,
+    CompareOp.GT: CompareOp.LTEQ,
+    CompareOp.GTEQ: CompareOp.LT,
+    CompareOp.LT: CompareOp.GTEQ,
+    CompareOp.LTEQ: CompareOp.GT,
+}
+"""These also hold for NaN, which is greater than every number."""
+
+_SHORT_NUMBER = re.compile(r"(?=.{1,15}\Z)[0-9]+(\.[0-9]+)?")
+"""DuckDB converts these to a double without a second rounding."""
+_EXACT_IN_ANY_TYPE = 2**24
+"""DuckDB compares an integer with a real or a double in that type, so it may round a larger one. The nodes do not."""
+_STRING_MAX_LENGTH = 1_000
+
+
+def tests_for(node: exp.Expr, table: Table, statement: Statement, *, is_negated: bool = False) -> Condition | None:
+    """Tests that a row passes exactly if the condition is true, or if it is false. None if there are no such tests."""
+    node = without_parentheses(node)
+    if isinstance(node, exp.Not):
+        return tests_for(node.this, table, statement, is_negated=not is_negated)
+    if isinstance(node, exp.And | exp.Or):
+        parts = [tests_for(each, table, statement, is_negated=is_negated) for each in node.flatten(unnest=False)]
+        return _combined(parts, is_choice=isinstance(node, exp.Or) != is_negated)
+    if isinstance(node, exp.Is):
+        return _of_is(node, table, is_negated=is_negated != bool(node.args.get("negate")))
+    if (field := _field_in(node, table)) is not None:
+        return _of_truth(field, truth=not is_negated)
+    comparison = comparison_in(node)
+    return comparison and _of_comparison(comparison, table, statement, is_negated=is_negated)
+
+
+def count_tests(condition: Condition) -> int:
+    return sum(map(len, condition))
+
+
+def _combined(parts: Sequence[Condition | None], *, is_choice: bool) -> Condition | None:
+    """Join conditions by OR or by AND."""
+    combined: Condition = ((),) if is_choice else ()
+    for part in parts:
+        if part is None or (is_choice and len(combined) * len(part) > SCAN_MAX_TESTS):
+            return None
+        combined = tuple(left + right for left in combined for right in part) if is_choice else combined + part
+        if count_tests(combined) > SCAN_MAX_TESTS:
+            return None
+    return combined
+
+
+def _field_in(node: exp.Expr, table: Table) -> Field | None:
+    """The nodes test a measurement, so all its series must belong to the field."""
+    field = table.fields.get(column_in(node, table) or "")
+    return None if field is None or field.measurement in table.divided_measurements else field
+
+
+def _of_is(node: exp.Is, table: Table, *, is_negated: bool) -> Condition | None:
+    """No test holds for a missing value. So IS NULL and IS NOT TRUE have none."""
+    field = _field_in(node.this, table)
+    if field is not None and isinstance(node.expression, exp.Null) and is_negated:
+        return ((MeasurementTest(field.measurement),),)
+    if field is not None and isinstance(node.expression, exp.Boolean) and not is_negated:
+        return _of_truth(field, truth=node.expression.this)
+    return None
+
+
+def _of_truth(field: Field, *, truth: bool) -> Condition | None:
+    return ((MeasurementTest(field.measurement, CompareOp.EQ, truth),),) if field.type == pa.bool_() else None
+
+
+def _of_comparison(comparison: Comparison, table: Table, statement: Statement, *, is_negated: bool) -> Condition | None:
+    field = _field_in(comparison.subject, table)
+    if field is None or len(comparison.constants) > SCAN_MAX_TESTS:
+        return None
+    if pa.types.is_temporal(field.type) or pa.types.is_binary(field.type):
+        return None
+    values = _values_of(comparison.constants, field, statement)
+    if values is None:
+        return None
+    tests = []
+    for operator, value in zip(comparison.operators, values, strict=True):
+        constant = _constant_for(value, operator, field)
+        if constant is None:
+            return None
+        tests.append(MeasurementTest(field.measurement, _NEGATED[operator] if is_negated else operator, constant))
+    return (tuple(tests),) if comparison.is_choice != is_negated else tuple((test,) for test in tests)
+
+
+def _values_of(constants: Sequence[exp.Expr], field: Field, statement: Statement) -> Sequence[object] | None:
+    """The constants in the type in which DuckDB compares them with the field. An array has that common type."""
+    is_short = (isinstance(each, exp.Literal) and _SHORT_NUMBER.fullmatch(each.name) for each in constants)
+    if field.type == pa.float64() and all(is_short):
+        return [float(each.name) for each in constants]
+    array = exp.Array(expressions=[cast(exp.Null(), name_of(field.type)), *[each.copy() for each in constants]])
+    rows = statement.evaluate_once(exp.Select(expressions=[array]))
+    return None if rows is None else rows[0][0][1:]
+
+
+def _constant_for(value: object, operator: CompareOp, field: Field) -> Constant | None:
+    """A constant with which the nodes' comparison has the result of DuckDB's."""
+    if field.type == pa.bool_():
+        return value if isinstance(value, bool) else None
+    if field.type == pa.string():
+        # Queries see stored bytes that are no UTF-8 as the replacement character, which has another place in the order.
+        is_plain = isinstance(value, str) and "\ufffd" not in value and len(value) <= _STRING_MAX_LENGTH
+        return str(value).encode() if is_plain and operator in (CompareOp.EQ, CompareOp.NEQ) else None
+    if isinstance(value, float):
+        return value if not field.has_integers or abs(value) < _EXACT_IN_ANY_TYPE else None
+    if not isinstance(value, int | Decimal) or not pa.types.is_integer(field.type):
+        return None
+    if value == int(value):
+        return int(value) if abs(int(value)) < 2**63 else None
+    # All numbers between two integers compare alike with an integer.
+    return math.floor(value) + 0.5 if abs(int(value)) < _EXACT_IN_ANY_TYPE else None

@@ -1,0 +1,81 @@
+"""All requests of the engine to the nodes. They use the user's own login, so the nodes enforce the grants."""
+
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
+from iotdb_cluster.apps.standard_sql.engine.tables import Device
+from iotdb_cluster.client.device_calls import DeviceBlock
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.errors import Unsupported
+from iotdb_cluster.types.devices import DeviceScan, RowChoice, RowLimit
+from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.precision import Precision
+
+_NO_DEVICE = "root.__none.__none"
+"""A scan of a path outside all databases needs no data group, so it also works while one is down."""
+
+
+class NodeReader:
+    """DuckDB may read several sources in threads of its own, so the requests take turns on the session."""
+
+    def __init__(self, session: InternalSession, interruption: Interruption) -> None:
+        self._session = session
+        self._interruption = interruption
+        self._lock = threading.Lock()
+        self._takes_clauses = False
+
+    @property
+    def precision(self) -> Precision:
+        with self._request():
+            return self._session.precision
+
+    def may_maintain(self) -> bool:
+        with self._request():
+            return self._session.may_maintain()
+
+    def databases(self) -> list[str]:
+        with self._request():
+            return [stored_path(row[0]) for row in self._session.query("SHOW DATABASES")]
+
+    def schema_version(self, database: str) -> int:
+        """A number that changes with the result of `devices`."""
+        with self._request():
+            return self._session.schema_version(f"{database}.**")
+
+    def devices(self, database: str) -> list[Device]:
+        with self._request():
+            found = self._session.devices(f"{database}.**")
+        series = [dict(kind.measurements) for kind in found.kinds]
+        kinds = zip(found.paths, found.kind_of.tolist(), strict=True)
+        return [Device(path, series[kind], found.kinds[kind].tag_keys) for path, kind in kinds]
+
+    def takes_clauses(self) -> bool:
+        """False until an upgrade has finished: the nodes can then neither test values, nor limit, nor aggregate."""
+        if not self._takes_clauses:
+            probe = DeviceScan([_NO_DEVICE], frozenset(), 0, 0, RowChoice.ALL, limit=RowLimit(1, is_newest=True))
+            try:
+                with self._request():
+                    list(self._session.query_devices(probe))
+            except Unsupported:
+                return False
+            self._takes_clauses = True
+        return True
+
+    def rows(self, request: DeviceScan) -> Iterator[DeviceBlock]:
+        if not request.devices or request.first > request.last:
+            return
+        with self._request():
+            blocks = self._session.query_devices(request)
+        while True:
+            with self._request():
+                block = next(blocks, None)
+            if block is None:
+                return
+            yield block
+
+    @contextmanager
+    def _request(self) -> Iterator[None]:
+        with self._lock, self._interruption.stoppable(self._session.cancel):
+            yield

@@ -1,0 +1,168 @@
+"""Makes sure that a query reads only the tables that the engine gives it.
+
+For DuckDB, the name of a table may also be a file, a URL or one of its own views. So each name is replaced by that of a
+registered source, and only a few functions may stand in FROM.
+"""
+
+import json
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import duckdb
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.templates import call, function_name
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+_TABLE_FUNCTIONS = frozenset({"generate_series", "unnest"})
+
+_REFUSED_FUNCTIONS = frozenset({"json_serialize_plan", "write_log", "getenv", "current_query"})
+"""These scalar functions bind a string as a statement, or reach outside the query."""
+
+
+_SERIALIZE = "SELECT json_serialize_sql(?, skip_null := true, skip_empty := true)"
+
+
+def cte_of(node: exp.Table) -> exp.CTE | None:
+    """The WITH query that a table name refers to, if any."""
+    if node.db or not isinstance(node.this, exp.Identifier):
+        return None
+    child: exp.Expr = node
+    while (parent := child.parent) is not None:
+        if isinstance(parent, exp.With):
+            visible = parent.expressions if parent.recursive else parent.expressions[: child.index]
+        elif (clause := parent.args.get("with_")) is not None and clause is not child:
+            visible = clause.expressions
+        else:
+            visible = []
+        for cte in visible:
+            if cte.alias.lower() == node.name.lower():
+                assert isinstance(cte, exp.CTE)
+                return cte
+        child = parent
+    return None
+
+
+def named_tables(tree: exp.Expr) -> list[exp.Table]:
+    """The nodes that name a table which the query does not define itself."""
+    names = [node for node in tree.find_all(exp.Table) if isinstance(node.this, exp.Identifier)]
+    return [node for node in names if cte_of(node) is None]
+
+
+def point_to_source(node: exp.Table, source: str) -> None:
+    """Let a table node read a registered source. The rest of the query still knows it by its name."""
+    if not node.alias:
+        node.set("alias", exp.TableAlias(this=node.this))
+    node.set("this", exp.to_identifier(source, quoted=True))
+    node.set("db", None)
+    node.set("catalog", None)
+
+
+def rewrite_table_functions(tree: exp.Expr) -> None:
+    """Name the column of a function in FROM after its alias, as PostgreSQL does. Refuse unknown functions."""
+    for node in list(tree.find_all(exp.Table, exp.Lateral, exp.Unnest)):
+        function = node if isinstance(node, exp.Unnest) else node.this
+        if not isinstance(node.parent, exp.From | exp.Join) or not isinstance(function, exp.Func):
+            continue
+        if isinstance(function, exp.GenerateSeries):
+            name = "generate_series"
+            node.set("this", call(name, *function.iter_expressions()))
+        elif isinstance(function, exp.Unnest | exp.Explode):
+            name = "unnest"
+        elif isinstance(function, exp.StringToArray):
+            name = "string_to_array"
+        else:
+            raise _function_refused(function_name(function))
+
+        alias = node.args.get("alias") or exp.TableAlias(this=exp.to_identifier(name))
+        if not alias.columns:
+            alias.set("columns", [alias.this.copy()])
+        node.set("alias", alias)
+        if isinstance(function, exp.StringToArray):
+            node.replace(exp.Subquery(this=exp.Select(expressions=[function]), alias=alias))
+
+
+def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collection[str]) -> None:
+    """Check the translated statement as DuckDB's own parser reads it. Raises `PgError`.
+
+    So the rules hold even where sqlglot and DuckDB understand a text differently.
+    """
+    ((text,),) = cursor.execute(_SERIALIZE, [sql]).fetchall()
+    parsed = json.loads(text)
+    if parsed["error"]:
+        raise PgError(SqlState.SYNTAX_ERROR, parsed["error_message"])
+    if len(parsed["statements"]) != 1:
+        raise PgError(SqlState.SYNTAX_ERROR, "only one statement is possible here")
+
+    source_names = set(map(_folded, sources))
+    for node, scope in _objects_in(parsed["statements"]):
+        kind = node.get("type")
+        for cte in _ctes_of(node):
+            if _folded(cte["key"]) in source_names:
+                raise PgError(SqlState.SYNTAX_ERROR, f'the name "{cte["key"]}" is reserved: choose another one')
+        if kind == "BASE_TABLE":
+            _check_table(node, source_names, scope)
+        if kind == "TABLE_FUNCTION" and node["function"].get("function_name", "").lower() not in _TABLE_FUNCTIONS:
+            raise _function_refused(node["function"].get("function_name", ""))
+        if kind == "FUNCTION" and node["function_name"].lower() in _REFUSED_FUNCTIONS:
+            raise PgError(SqlState.INSUFFICIENT_PRIVILEGE, f"the function {node['function_name']} is not allowed")
+        if kind == "SHOW_REF":
+            raise PgError(SqlState.SYNTAX_ERROR, "syntax error: only a query can stand in FROM")
+
+
+@dataclass(frozen=True, slots=True)
+class _Scope:
+    """A WITH query that a part of the statement can name, and the further ones."""
+
+    name: bytes
+    outer: "_Scope | None"
+
+
+def _check_table(node: dict[str, Any], sources: Collection[bytes], scope: _Scope | None) -> None:
+    """DuckDB would look for any other name among its own views, and then for a file."""
+    name = _folded(node["table_name"])
+    while scope is not None and scope.name != name:
+        scope = scope.outer
+    is_known = name in sources or scope is not None
+    if not is_known or node.get("schema_name") or node.get("catalog_name"):
+        raise PgError(SqlState.UNDEFINED_TABLE, f'relation "{node["table_name"]}" does not exist')
+
+
+def _objects_in(value: Any) -> Iterator[tuple[dict[str, Any], _Scope | None]]:
+    """All objects of DuckDB's tree, each with the WITH queries that DuckDB finds from there.
+
+    A WITH query sees the earlier ones. It sees itself only after the UNION of a recursion.
+    """
+    pending: list[tuple[Any, _Scope | None]] = [(value, None)]
+    while pending:
+        value, scope = pending.pop()
+        if isinstance(value, list):
+            pending += [(each, scope) for each in value]
+        elif isinstance(value, dict):
+            yield value, scope
+            for cte in _ctes_of(value):
+                pending.append((cte["value"], scope))
+                scope = _Scope(_folded(cte["key"]), scope)
+            for key, child in value.items():
+                if key == "right" and value.get("type") == "RECURSIVE_CTE_NODE":
+                    pending.append((child, _Scope(_folded(value["cte_name"]), scope)))
+                elif key != "cte_map":
+                    pending.append((child, scope))
+
+
+def _ctes_of(node: dict[str, Any]) -> list[dict[str, Any]]:
+    ctes: list[dict[str, Any]] = node.get("cte_map", {}).get("map", [])
+    return ctes
+
+
+def _folded(name: str) -> bytes:
+    """DuckDB ignores only the case of ASCII letters."""
+    return name.encode().lower()
+
+
+def _function_refused(name: str) -> PgError:
+    return PgError(
+        SqlState.INSUFFICIENT_PRIVILEGE,
+        f"the function {name} is not allowed in FROM: only generate_series and unnest are",
+    )

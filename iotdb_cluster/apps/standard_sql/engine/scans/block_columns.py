@@ -1,0 +1,97 @@
+"""Converts a block of the nodes to columns of a table."""
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cached_property
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.standard_sql.engine.column_types import converted
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
+from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Field
+from iotdb_cluster.apps.standard_sql.engine.times import to_timestamps
+from iotdb_cluster.client.device_calls import DeviceBlock
+from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import wider_types
+
+KEY_TYPE = pa.dictionary(pa.int32(), pa.string())
+"""Tags travel as dictionaries, so that no string is copied for each row."""
+
+_BATCH_ROWS = 65_536
+
+
+class BlockColumns:
+    """A column is None if no device of the block has it."""
+
+    def __init__(self, block: DeviceBlock, selection: Selection) -> None:
+        self._block = block
+        self._table = selection.table
+        self._devices = pa.array(selection.devices[block.positions])
+
+    def named(self, name: str) -> pa.Array | None:
+        """A column of the table."""
+        table = self._table
+        if name in table.keys:
+            return pa.DictionaryArray.from_arrays(
+                self._device_of_rows, table.keys[name].take(self._devices), safe=False
+            )
+        if (field := table.fields.get(name)) is not None:
+            self._check_types(field)
+            return self.of_field(field, field.type, lambda data_type: (field.measurement, data_type))
+        times = pa.array(self._block.times, pa.int64())
+        return to_timestamps(times, table.precision) if name == TIME else times
+
+    def of_field(self, field: Field, target: pa.DataType, key_for: Callable[[DataType], ColumnKey]) -> pa.Array | None:
+        """Merge the columns that the block has for the stored types of a field."""
+        keys = [key_for(data_type) for data_type in field.stored_types]
+        mask = self._rows_with(field) if field.measurement in self._table.mixed_measurements else None
+        parts = [values for key in keys if (values := self.stored(key, target, mask)) is not None]
+        if not parts:
+            return None
+        return parts[0] if len(parts) == 1 else pc.coalesce(*parts)
+
+    def stored(self, key: ColumnKey, target: pa.DataType, mask: pa.Array | None = None) -> pa.Array | None:
+        """A column of the block, with nulls where the mask is false."""
+        column = self._block.columns.get(key)
+        if column is None:
+            return None
+        values = column_to_arrow(column, key[1], binary=True)
+        if mask is not None:
+            values = pc.if_else(mask, values, None)
+        return converted(values, target, self._table.precision)
+
+    def batches(self, schema: pa.Schema, columns: Mapping[str, pa.Array | None]) -> Iterator[pa.RecordBatch]:
+        """The size of a block limits its values, but not the nulls of missing columns. So those share their arrays."""
+        row_count = len(self._block)
+        missing_types = {field.type for field in schema if columns[field.name] is None}
+        nulls = {kind: pa.nulls(min(row_count, _BATCH_ROWS), kind) for kind in missing_types}
+        for begin in range(0, row_count, _BATCH_ROWS):
+            length = min(row_count - begin, _BATCH_ROWS)
+            parts = []
+            for field in schema:
+                values = columns[field.name]
+                parts.append(nulls[field.type].slice(0, length) if values is None else values.slice(begin, length))
+            yield pa.record_batch(parts, schema=schema)
+
+    def _check_types(self, field: Field) -> None:
+        """A series that was widened during the query would give nulls. With LIMIT, no later check may notice that."""
+        columns = self._block.columns
+        for stored in field.stored_types:
+            keys = [(field.measurement, wider) for wider in wider_types(stored) if wider not in field.stored_types]
+            if unexpected := {key: columns[key] for key in keys if key in columns}:
+                has_field = self._rows_with(field).to_numpy(zero_copy_only=False)
+                check_no_wider(unexpected, (field.measurement, stored), has_field)
+
+    @cached_property
+    def _device_of_rows(self) -> pa.Array:
+        return pa.array(np.arange(len(self._devices), dtype=np.int32).repeat(self._block.counts))
+
+    def _rows_with(self, field: Field) -> pa.Array:
+        """A block has one column for types that are stored alike, such as DATE and INT32."""
+        devices = self._table.devices
+        has_field = np.array([field.is_in(devices[position].series) for position in self._devices.to_pylist()])
+        return pa.array(has_field.repeat(self._block.counts))

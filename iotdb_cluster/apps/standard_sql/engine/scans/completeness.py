@@ -1,0 +1,51 @@
+"""Makes a scan fail instead of ending early.
+
+A node answers "no rows" for series that were dropped or widened, or that the user may no longer read. That looks like
+their end.
+"""
+
+import time
+from collections.abc import Iterator
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+_PAUSE_FACTOR = 10
+"""While series are being created, each check lists the devices. This pause keeps its share of the time small."""
+
+
+class CompleteScan:
+    """Checks between the batches of a scan, and after the last one, that its series can still be read."""
+
+    def __init__(self, scan: Scan, reader: NodeReader) -> None:
+        self._scan = scan
+        self._reader = reader
+        self._database, self._version = scan.selection.table.database
+
+    def batches(self) -> Iterator[pa.RecordBatch]:
+        next_check_s = 0.0
+        for number, batch in enumerate(self._scan.batches(self._reader)):
+            # Most scans have one batch, and need only the last check.
+            if number and (began_s := time.monotonic()) >= next_check_s:
+                self._check()
+                next_check_s = began_s + _PAUSE_FACTOR * (time.monotonic() - began_s)
+            yield batch
+        self._check()
+
+    def _check(self) -> None:
+        selection = self._scan.selection
+        if selection.is_empty or (version := self._reader.schema_version(self._database)) == self._version:
+            return
+        readable = {device.path: device.series for device in self._reader.devices(self._database)}
+        for position in selection.devices.tolist():
+            device = selection.table.devices[position]
+            if not device.series.items() <= readable.get(device.path, {}).items():
+                raise PgError(
+                    SqlState.UNDEFINED_TABLE,
+                    f"series of {device.path} were dropped, changed their type, or their privilege was revoked, while "
+                    "the query read them: its result is incomplete, so run it again",
+                )
+        self._version = version

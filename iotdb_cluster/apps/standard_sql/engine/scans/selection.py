@@ -1,0 +1,89 @@
+"""The rows of a table that a scan reads, and what all scans have in common."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.times import TimeRange
+from iotdb_cluster.types.devices import Condition, DeviceScan, MeasurementTest, RowChoice
+from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.paths import name_of
+
+Positions = NDArray[np.int64]
+"""Ascending positions in `Table.devices`."""
+
+_SYMBOLS = {
+    CompareOp.EQ: "=",
+    CompareOp.NEQ: "<>",
+    CompareOp.GT: ">",
+    CompareOp.GTEQ: ">=",
+    CompareOp.LT: "<",
+    CompareOp.LTEQ: "<=",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The rows of some devices in a range of time whose values meet a condition."""
+
+    table: Table
+    devices: Positions
+    times: TimeRange
+    condition: Condition = ()
+
+    @classmethod
+    def of_all(cls, table: Table) -> "Selection":
+        return cls(table, np.arange(len(table.devices)), TimeRange())
+
+    def within(self, times: TimeRange) -> "Selection":
+        return replace(self, times=self.times & times)
+
+    @property
+    def is_empty(self) -> bool:
+        return not len(self.devices) or self.times.is_empty
+
+    def request(self, measurements: frozenset[str] = frozenset()) -> DeviceScan:
+        """A row exists if any series of its device has a value, also one that is not among `measurements`."""
+        times = self.times
+        return DeviceScan(self._paths(), measurements, times.first, times.last, RowChoice.ALL, condition=self.condition)
+
+    def describe(self) -> str:
+        table = self.table
+        devices = f"{len(self.devices)} of {len(table.devices)}"
+        text = f"{table.schema_name}.{table.name}; devices: {devices}; times: {self.times.describe()}"
+        if self.condition:
+            text += "; values: " + ", ".join(" or ".join(map(_described, tests)) for tests in self.condition)
+        return text
+
+    def _paths(self) -> Sequence[str]:
+        paths = self.table.paths
+        return paths if len(self.devices) == len(paths) else [paths[position] for position in self.devices.tolist()]
+
+
+class Scan(Protocol):
+    """What DuckDB reads in place of a table. It may read it several times."""
+
+    @property
+    def selection(self) -> Selection: ...
+
+    @property
+    def schema(self) -> pa.Schema: ...
+
+    def batches(self, reader: NodeReader) -> Iterator[pa.RecordBatch]: ...
+
+    def describe(self) -> str:
+        """A line for EXPLAIN."""
+
+
+def _described(test: MeasurementTest) -> str:
+    name = name_of(test.measurement)
+    if test.op is None:
+        return f"{name} is not null"
+    constant = f"'{test.constant.decode()}'" if isinstance(test.constant, bytes) else str(test.constant).lower()
+    return f"{name} {_SYMBOLS[test.op]} {constant}"

@@ -1,0 +1,99 @@
+"""The schemas and tables that one user may see, and which of them a name means."""
+
+from collections.abc import Callable, Mapping, Sequence
+from hashlib import blake2b
+from typing import NamedTuple
+
+from iotdb_cluster.apps.standard_sql.engine.names import Named, Names, Written, ambiguous
+from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.apps.standard_sql.engine.tables import Table, Tables
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.paths import name_of, nodes_of
+
+ListTables = Callable[[str, str, NodeReader], Tables]
+"""Gets the name of a schema and the path of its database."""
+
+
+class _Databases(NamedTuple):
+    names: Names
+    paths: Mapping[str, str]
+    """By the listed name of the schema."""
+
+
+class Schemas:
+    def __init__(self, reader: NodeReader, list_tables: ListTables) -> None:
+        self._reader = reader
+        self._list_tables = list_tables
+        self._databases: _Databases | None = None
+        self._tables: dict[str, Tables] = {}
+
+    def expire(self) -> None:
+        """Ask the node again at the next use. Between two such calls, a statement sees the same tables."""
+        self._databases = None
+        self._tables.clear()
+
+    def databases(self) -> Mapping[str, str]:
+        """The database of each schema."""
+        return self._known().paths
+
+    def tables(self, schema: str) -> Mapping[str, Table]:
+        """The tables of a schema, by its listed name. An unknown schema has none."""
+        return self._tables_of(schema).by_name if schema in self.databases() else {}
+
+    def find(self, schema: Written | None, name: Written, search_path: Sequence[str], *, has_order: bool) -> Table:
+        """The table that a query names. Raises `PgError`.
+
+        If the user has given the search path an order, the first schema with the name counts, as in PostgreSQL.
+        Otherwise all count, because a new database would take any position.
+        """
+        found: list[tuple[int, Table]] = []
+        for written in [schema] if schema else [Written(each, is_quoted=True) for each in search_path]:
+            if (listed := self._schema_named(written)) is not None:
+                tables = self._tables_of(listed)
+                found += [(at, tables.by_name[tables.names.listed[at]]) for at in tables.names.meanings(name)]
+            if found and has_order:
+                break
+        if name.is_quoted:
+            found = [(at, table) for at, table in found if table.name == name.text] or found
+        if len(found) > 1:
+            choices = [self._full_name(table.schema_name, at) for at, table in found]
+            raise ambiguous("relation", name, choices, SqlState.AMBIGUOUS_ALIAS)
+        if found:
+            return found[0][1]
+
+        if schema:
+            raise PgError(SqlState.UNDEFINED_TABLE, f'relation "{schema.text}.{name.text}" does not exist')
+        raise PgError(
+            SqlState.UNDEFINED_TABLE,
+            f'relation "{name.text}" does not exist in the search path ({", ".join(search_path)}): '
+            "to read another database, write schema.table, such as works.press for root.works.press",
+        )
+
+    def _known(self) -> _Databases:
+        if self._databases is None:
+            paths = sorted(self._reader.databases())
+            names = Names(list(map(_named, paths)), fold=str)
+            self._databases = _Databases(names, dict(zip(names.listed, paths, strict=True)))
+        return self._databases
+
+    def _tables_of(self, schema: str) -> Tables:
+        if schema not in self._tables:
+            self._tables[schema] = self._list_tables(schema, self.databases()[schema], self._reader)
+        return self._tables[schema]
+
+    def _schema_named(self, written: Written) -> str | None:
+        names = self._known().names
+        found = names.meanings(written)
+        if len(found) > 1:
+            raise ambiguous("schema", written, list(map(names.choice, found)), SqlState.AMBIGUOUS_ALIAS)
+        return names.listed[found[0]] if found else None
+
+    def _full_name(self, schema: str, position: int) -> str:
+        names = self._known().names
+        return f"{names.choice(names.listed.index(schema))}.{self._tables_of(schema).names.choice(position)}"
+
+
+def _named(database: str) -> Named:
+    """Two databases have the same spelling if one has a dot in a name: ``root.`a.b` `` and `root.a.b`."""
+    mark = blake2b(database.encode(errors="surrogatepass"), digest_size=3).hexdigest()
+    return Named(".".join(map(name_of, nodes_of(database)[1:])), mark)

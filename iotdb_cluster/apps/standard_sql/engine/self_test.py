@@ -1,0 +1,43 @@
+"""Proves that the check of statements works with the installed DuckDB.
+
+The check reads the tree of DuckDB's parser, which is no stable interface. If a release renamed a kind of node, the
+check would accept every statement without a word.
+"""
+
+from contextlib import closing
+
+import duckdb
+
+from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits
+from iotdb_cluster.apps.standard_sql.engine.relations import check_statement
+from iotdb_cluster.apps.standard_sql.errors import PgError
+from iotdb_cluster.errors import StartRefused
+
+_SOURCE = "source"
+_IS_ACCEPTED = {
+    f"WITH w AS (SELECT abs(a) FROM {_SOURCE}) SELECT * FROM w, generate_series(1, 2)": True,
+    "SELECT * FROM 'file.csv'": False,
+    "SELECT * FROM read_text('file.csv')": False,
+    "SELECT getenv('HOME')": False,
+    f"SELECT * FROM (DESCRIBE {_SOURCE})": False,
+}
+"""These statements are only parsed."""
+
+
+def prove_check_of_statements() -> None:
+    """Raises `StartRefused`."""
+    with closing(Duck(Limits())) as duck, closing(duck.cursor("UTC")) as cursor:
+        for sql, is_accepted in _IS_ACCEPTED.items():
+            if _accepts(cursor, sql) != is_accepted:
+                raise StartRefused(
+                    f"with DuckDB {duckdb.__version__}, the check of statements is wrong about {sql!r}: "
+                    "install the tested versions with 'pip install -c constraints.txt .'"
+                )
+
+
+def _accepts(cursor: duckdb.DuckDBPyConnection, sql: str) -> bool:
+    try:
+        check_statement(cursor, sql, [_SOURCE])
+    except PgError:
+        return False
+    return True

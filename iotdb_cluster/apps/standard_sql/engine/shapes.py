@@ -1,0 +1,115 @@
+"""What a connection remembers of its queries: translations, types and constants, but never rows of a table.
+
+The pushdown takes the conditions that the nodes apply out of a query. What remains is its shape. A panel of a dashboard
+has the same shape for all its time ranges and devices, so it is translated, checked and bound only once.
+"""
+
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import duckdb
+import pyarrow as pa
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER
+from iotdb_cluster.apps.standard_sql.engine.scans.completeness import CompleteScan
+from iotdb_cluster.types.bounded_cache import BoundedCache
+
+SHAPES_MAX_COUNT = 64
+_SHAPE_MAX_SIZE = 20_000
+"""A larger query is not kept. Its size counts the characters of its translation, and 20 for each column it reads."""
+_COLUMN_SIZE = 20
+_TYPES_MAX_CHARACTERS = 100_000
+_VALUES_MAX_CHARACTERS = 200_000
+
+
+def shape_of(tree: exp.Expr) -> tuple[object, ...]:
+    """A key that only equal trees share. sqlglot's own equality compares hashes, and ignores the case of some names."""
+    parts: list[object] = []
+    pending: list[object] = [tree]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, exp.Expr):
+            parts += (type(value), value.meta_get(PARAMETER), tuple(value.args))
+            pending += value.args.values()
+        elif isinstance(value, list):
+            parts += (list, len(value))
+            pending += value
+        else:
+            parts.append(value)
+    return tuple(parts)
+
+
+class Source:
+    """A scan as an Arrow stream. DuckDB asks for a new stream each time that it reads the source."""
+
+    def __init__(self, schema: pa.Schema) -> None:
+        self.schema = schema
+        self.scan: CompleteScan | None = None
+        """Each run of a query puts its own scan here."""
+        self.error: Exception | None = None
+
+    def __arrow_c_schema__(self) -> object:
+        return self.schema.__arrow_c_schema__()
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        return pa.RecordBatchReader.from_batches(self.schema, self._batches()).__arrow_c_stream__()
+
+    def _batches(self) -> Iterator[pa.RecordBatch]:
+        assert self.scan is not None
+        try:
+            yield from self.scan.batches()
+        except Exception as error:
+            # DuckDB passes on only the text of a traceback.
+            self.error = error
+            raise
+
+
+@dataclass(frozen=True, slots=True)
+class BoundQuery:
+    """A checked translation, in a cursor in which its sources are registered. It can run again and again."""
+
+    sql: str
+    cursor: duckdb.DuckDBPyConnection
+    sources: list[Source]
+    relation: duckdb.DuckDBPyRelation
+    schema: pa.Schema
+
+
+class Shapes:
+    """For one connection. Keys include the time zone."""
+
+    def __init__(self) -> None:
+        self.types: BoundedCache[str, str] = BoundedCache(_TYPES_MAX_CHARACTERS)
+        """The types of expressions without columns."""
+        self.values: BoundedCache[Hashable, list[tuple[Any, ...]]] = BoundedCache(_VALUES_MAX_CHARACTERS)
+        """The values of constants, and the devices that meet conditions on tags."""
+        self._idle: dict[Hashable, BoundQuery] = {}
+        """The one that has waited longest comes first."""
+
+    def keep_values(self, key: Hashable, values: list[tuple[Any, ...]]) -> None:
+        size = len(repr((key, values)))
+        if size <= _VALUES_MAX_CHARACTERS:
+            self.values.put(key, values, size)
+
+    def take(self, key: Hashable) -> BoundQuery | None:
+        """A cursor runs one query at a time. So its caller owns it until `keep`."""
+        return self._idle.pop(key, None)
+
+    def keep(self, key: Hashable, query: BoundQuery) -> None:
+        """Keep a query that does not run, or close it."""
+        size = len(query.sql) + _COLUMN_SIZE * sum(len(source.schema) for source in query.sources)
+        if key in self._idle or size > _SHAPE_MAX_SIZE:
+            query.cursor.close()
+            return
+        # An idle connection must not keep a listing of devices alive.
+        for source in query.sources:
+            source.scan = None
+        self._idle[key] = query
+        if len(self._idle) > SHAPES_MAX_COUNT:
+            self._idle.pop(next(iter(self._idle))).cursor.close()
+
+    def close(self) -> None:
+        while self._idle:
+            self._idle.popitem()[1].cursor.close()

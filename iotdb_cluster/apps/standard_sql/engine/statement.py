@@ -1,0 +1,199 @@
+"""One run of a query: its cursor in DuckDB, and the sources that it reads."""
+
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import ExitStack
+from typing import Any
+
+import duckdb
+import pyarrow as pa
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.duck import Duck, arrow_type, with_postgres_types
+from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
+from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import Schemas
+from iotdb_cluster.apps.standard_sql.engine.meanings.translation import with_postgres_meanings
+from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.apps.standard_sql.engine.relations import check_statement, point_to_source, rewrite_table_functions
+from iotdb_cluster.apps.standard_sql.engine.scans.completeness import CompleteScan
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan
+from iotdb_cluster.apps.standard_sql.engine.shapes import BoundQuery, Shapes, Source, shape_of
+from iotdb_cluster.apps.standard_sql.engine.templates import to_sql
+from iotdb_cluster.apps.standard_sql.errors import PgError
+
+GIVEN = "given"
+"""The name under which `Statement.evaluate` offers its rows."""
+
+_BATCH_ROWS = 16_384
+_BATCH_CELLS = 500_000
+
+Values = list[tuple[Any, ...]]
+
+
+class Statement:
+    """Give each table its source, then call `bind`, and then `start`."""
+
+    def __init__(self, duck: Duck, zone: str, shapes: Shapes, reader: NodeReader) -> None:
+        self.zone = zone
+        self.reader = reader
+        self.earlier_scans: list[Scan] = []
+        """Those of the subqueries that have run before the query."""
+        self._duck = duck
+        self._shapes = shapes
+        self._scans: dict[str, Scan] = {}
+        self._tables: dict[str, pa.Table] = {}
+        self._own_cursor: duckdb.DuckDBPyConnection | None = None
+        self._bound: BoundQuery | None = None
+        self._key: Hashable = None
+        self._is_reusable = False
+        self._streams = ExitStack()
+
+    def read_scan(self, node: exp.Table, scan: Scan) -> None:
+        """Let a table of the query read from the nodes."""
+        self._scans[self._new_source(node)] = scan
+
+    def read_rows(self, node: exp.Table, rows: pa.Table) -> None:
+        """Let a table of the query read rows in memory."""
+        self._tables[self._new_source(node)] = rows
+
+    def bind(self, tree: exp.Expr) -> pa.Schema:
+        """Translate a query whose tables have their sources, and find the columns of its result. Reads nothing."""
+        schemas = [scan.schema.serialize().to_pybytes() for scan in self._scans.values()]
+        self._key = self.zone, shape_of(tree), tuple(self._scans), *schemas
+        self._bound = self._shapes.take(self._key) or self._translated(tree)
+        self._is_reusable = True
+        for source, scan in zip(self._bound.sources, self._scans.values(), strict=True):
+            source.scan = CompleteScan(scan, self.reader)
+        return self._bound.schema
+
+    def start(self) -> Iterator[pa.RecordBatch]:
+        """Run the query. Its result is computed while it is read."""
+        assert self._bound is not None
+        self._is_reusable = False
+        batch_rows = min(_BATCH_ROWS, 1 + _BATCH_CELLS // len(self._bound.schema))
+        return self._to_the_end(self._streams.enter_context(self._bound.relation.to_arrow_reader(batch_rows)))
+
+    def first_rows(self, count: int) -> pa.Table | None:
+        """Run the query until it has so many rows. None if DuckDB fails, but a scan's error is raised."""
+        assert self._bound is not None
+        schema = self._bound.schema
+        batches = []
+        try:
+            for batch in self.start():
+                batches.append(pa.record_batch(batch.columns, schema=schema))
+                if sum(map(len, batches)) >= count:
+                    break
+        except (duckdb.Error, pa.ArrowException, OSError):
+            if self.scan_error is not None:
+                raise self.scan_error from None
+            return None
+        return pa.Table.from_batches(batches, schema)
+
+    def evaluate(self, query: exp.Expr, rows: pa.Table | None = None) -> Values | None:
+        """Run a part of the query before the rest. It may read `rows` under the name `GIVEN`.
+
+        Returns None if it fails. The whole query then decides whether that is an error.
+        """
+        query = query.copy()
+        types = self.types_in(query, lambda node: None if rows is None else rows.schema)
+        sql = to_sql(with_postgres_meanings(query, types))
+        check_statement(self._cursor, sql, [GIVEN])
+        if rows is not None:
+            self._cursor.register(GIVEN, rows)
+        try:
+            return self._cursor.execute(sql).fetchall()
+        except (duckdb.DataError, duckdb.ProgrammingError):
+            return None
+        finally:
+            if rows is not None:
+                self._cursor.unregister(GIVEN)
+
+    def evaluate_once(
+        self, query: exp.Expr, rows: Callable[[], pa.Table | None] = lambda: None, version: Hashable = None
+    ) -> Values | None:
+        """Like `evaluate`, for a query that has the same result for each `version` of its rows."""
+        key = self.zone, shape_of(query), version
+        values = self._shapes.values.get(key)
+        if values is None and (values := self.evaluate(query, rows())) is not None:
+            self._shapes.keep_values(key, values)
+        return values
+
+    def types_in(self, tree: exp.Expr, schemas: Schemas) -> Types:
+        return Types(tree, schemas, self._type_of)
+
+    @property
+    def scans(self) -> list[Scan]:
+        return [*self.earlier_scans, *self._scans.values()]
+
+    @property
+    def scan_error(self) -> Exception | None:
+        """The error of a scan, if one has failed."""
+        sources = self._bound.sources if self._bound else []
+        return next((source.error for source in sources if source.error is not None), None)
+
+    def interrupt(self) -> None:
+        for cursor in (self._own_cursor, self._bound.cursor if self._bound else None):
+            if cursor is not None:
+                cursor.interrupt()
+
+    def close(self) -> None:
+        self._streams.close()
+        if self._own_cursor is not None:
+            self._own_cursor.close()
+            self._own_cursor = None
+        bound = self._bound
+        self._bound = None
+        if bound is None:
+            return
+        # The rows of the catalog are registered in the cursor, and the next run needs new ones.
+        if self._is_reusable and not self._tables:
+            self._shapes.keep(self._key, bound)
+        else:
+            bound.cursor.close()
+
+    @property
+    def _cursor(self) -> duckdb.DuckDBPyConnection:
+        """A statement of a known shape usually needs no cursor of its own."""
+        if self._own_cursor is None:
+            self._own_cursor = self._duck.cursor(self.zone)
+        return self._own_cursor
+
+    def _new_source(self, node: exp.Table) -> str:
+        name = f"source {len(self._scans) + len(self._tables) + 1}"
+        point_to_source(node, name)
+        return name
+
+    def _translated(self, tree: exp.Expr) -> BoundQuery:
+        cursor = self._cursor
+        sources = {name: Source(scan.schema) for name, scan in self._scans.items()}
+        schemas = {}
+        for name, source in (sources | self._tables).items():
+            cursor.register(name, source)
+            schemas[name] = source.schema
+        tree = with_postgres_meanings(tree, self.types_in(tree, lambda node: schemas.get(node.name)))
+        rewrite_table_functions(tree)
+        if isinstance(tree, exp.Values):
+            tree = exp.Select(expressions=[exp.Star()], from_=exp.From(this=tree))
+        sql = to_sql(tree)
+        check_statement(cursor, sql, schemas)
+        relation = cursor.sql(sql)
+        names = relation.columns
+        relation = with_postgres_types(relation)
+        schema = pa.schema(zip(names, map(arrow_type, relation.types), strict=True))
+        self._own_cursor = None
+        return BoundQuery(sql, cursor, list(sources.values()), relation, schema)
+
+    def _to_the_end(self, batches: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
+        """Only a query that has run to its end is sure to hold no memory and no temporary file."""
+        yield from batches
+        self._is_reusable = self.scan_error is None
+
+    def _type_of(self, expression: str) -> str | None:
+        """None if DuckDB refuses the expression. The whole query then fails with a better message."""
+        sql = f"SELECT {expression}"
+        if (known := self._shapes.types.get(sql)) is not None:
+            return known
+        try:
+            check_statement(self._cursor, sql, ())
+            return self._shapes.types.put(sql, str(self._cursor.sql(sql).types[0]), len(sql))
+        except (PgError, duckdb.DataError, duckdb.ProgrammingError, duckdb.NotSupportedError):
+            return None

@@ -1,0 +1,238 @@
+"""Maps the devices of a database to tables: one for each name directly below the database, and `all_devices`."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from iotdb_cluster.apps.standard_sql.engine.column_types import (
+    FAMILY_NAMES,
+    SeriesType,
+    column_type,
+    family_of,
+    stored_type,
+)
+from iotdb_cluster.apps.standard_sql.engine.names import Named, Names
+from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.paths import name_of, nodes_of
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.tag_paths import split_keyed_name
+
+TIME = "time"
+TIME_NS = "time_ns"
+DEVICE = "device"
+ALL_DEVICES = "all_devices"
+
+_GROUPINGS_MAX_COUNT = 16
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    path: str
+    series: Mapping[str, SeriesType]
+    """The type of each measurement that the user may read. Similar devices share this mapping."""
+    tag_keys: tuple[str, ...] = ()
+    """The keys for the last names of the path."""
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """A column with the values of one measurement, from those devices in which it has one of `series_types`."""
+
+    name: str
+    measurement: str
+    series_types: frozenset[SeriesType]
+    type: pa.DataType
+
+    @property
+    def stored_types(self) -> list[DataType]:
+        return sorted({stored_type(each) for each in self.series_types})
+
+    @property
+    def has_integers(self) -> bool:
+        return DataType.INT32 in self.series_types or DataType.INT64 in self.series_types
+
+    def is_in(self, series: Mapping[str, SeriesType]) -> bool:
+        """True if a device with these series has values for the column."""
+        return series.get(self.measurement) in self.series_types
+
+
+class ListedDatabase(NamedTuple):
+    path: str
+    schema_version: int
+    """As it was before the devices were listed. So any change that the listing may lack gives another version."""
+
+
+class Table:
+    """A row is one device at one time. The columns are the time, then the `keys`, then the `fields`."""
+
+    def __init__(
+        self,
+        schema_name: str,
+        database: ListedDatabase,
+        name: str,
+        devices: Sequence[Device],
+        precision: Precision,
+        *,
+        has_tags: bool,
+        has_device: bool,
+    ) -> None:
+        self.schema_name = schema_name
+        self.database = database
+        self.name = name
+        self.devices = devices
+        self.precision = precision
+        self.version = object()
+        """Stands for this listing of the table in the keys of caches, without keeping it alive."""
+        self._groupings: BoundedCache[tuple[str, ...], NDArray[np.int32]] = BoundedCache(_GROUPINGS_MAX_COUNT)
+        self._has_tags = has_tags
+        self._has_device = has_device
+
+    @cached_property
+    def names(self) -> Names:
+        """The names of the columns, in their order."""
+        times = [Named(name, "time", is_permanent=True) for name in self._time_columns]
+        tags = [Named(key, "tag") for key in self._tag_keys]
+        device = [Named(DEVICE, "path", is_permanent=not self._has_tags)] if self._has_device else []
+        fields = [Named(name_of(measurement), FAMILY_NAMES[family]) for measurement, family in self._series_types]
+        return Names([*times, *tags, *device, *fields], fold=str.lower)
+
+    @cached_property
+    def keys(self) -> dict[str, pa.Array]:
+        """The columns that depend only on the device: tags and `device`. Each has a value for each of `devices`."""
+        tags = [_tags_of(device) for device in self.devices] if self._tag_keys else []
+        columns = [pa.array([each.get(key) for each in tags], pa.string()) for key in self._tag_keys]
+        if self._has_device:
+            columns.append(pa.array([device.path for device in self.devices], pa.string()))
+        return dict(zip(self.names.listed[len(self._time_columns) :], columns, strict=False))
+
+    @cached_property
+    def fields(self) -> dict[str, Field]:
+        names = self.names.listed[len(self.names.listed) - len(self._series_types) :]
+        return {
+            name: Field(name, measurement, frozenset(series_types), column_type(series_types))
+            for name, ((measurement, _), series_types) in zip(names, self._series_types.items(), strict=True)
+        }
+
+    @cached_property
+    def mixed_measurements(self) -> frozenset[str]:
+        """The measurements whose type differs between devices."""
+        types = Counter(field.measurement for field in self.fields.values() for _ in field.series_types)
+        return frozenset(measurement for measurement, number in types.items() if number > 1)
+
+    @cached_property
+    def divided_measurements(self) -> frozenset[str]:
+        """The measurements that have several fields, such as one for numbers and one for strings."""
+        fields = Counter(field.measurement for field in self.fields.values())
+        return frozenset(measurement for measurement, number in fields.items() if number > 1)
+
+    @cached_property
+    def paths(self) -> tuple[str, ...]:
+        return tuple(device.path for device in self.devices)
+
+    def groups_by(self, keys: tuple[str, ...]) -> NDArray[np.int32]:
+        """A number for each device. Devices with one number agree in these keys, and in the types of their series."""
+        groups = self._groupings.get(keys)
+        if groups is None:
+            mixed = sorted(self.mixed_measurements)
+            types = [tuple(map(device.series.get, mixed)) for device in self.devices]
+            numbers: dict[object, int] = {}
+            traits = zip(types, *[self.keys[name].to_pylist() for name in keys], strict=True)
+            groups = np.array([numbers.setdefault(each, len(numbers)) for each in traits], np.int32)
+            self._groupings.put(keys, groups)
+        return groups
+
+    @cached_property
+    def schema(self) -> pa.Schema:
+        keys = [(name, pa.string()) for name in self.keys]
+        fields = [(field.name, field.type) for field in self.fields.values()]
+        return pa.schema([*self._time_columns.items(), *keys, *fields])
+
+    def column_named(self, written: str) -> str | None:
+        """The listed name of a column, in any case. `column_references` has replaced its other names."""
+        return self._names.get(written.lower())
+
+    def is_time(self, name: str | None) -> bool:
+        return name in self._time_columns
+
+    @cached_property
+    def _names(self) -> dict[str, str]:
+        return {name.lower(): name for name in self.schema.names}
+
+    @cached_property
+    def _tag_keys(self) -> list[str]:
+        return sorted({key for device in self.devices for key in device.tag_keys}) if self._has_tags else []
+
+    @cached_property
+    def _series_types(self) -> dict[tuple[str, int], set[SeriesType]]:
+        """For each field, by its measurement and its family of types."""
+        types: dict[tuple[str, int], set[SeriesType]] = defaultdict(set)
+        for series in {id(device.series): device.series for device in self.devices}.values():
+            for measurement, series_type in series.items():
+                types[measurement, family_of(series_type)].add(series_type)
+        return dict(sorted(types.items()))
+
+    @property
+    def _time_columns(self) -> dict[str, pa.DataType]:
+        if self.precision is Precision.NS:
+            return {TIME: TIMESTAMPTZ, TIME_NS: pa.int64()}
+        return {TIME: TIMESTAMPTZ}
+
+
+class Tables(NamedTuple):
+    """The tables of a database."""
+
+    names: Names
+    by_name: Mapping[str, Table]
+    """By the listed name."""
+
+
+def tables_of(schema_name: str, database: ListedDatabase, devices: Iterable[Device], precision: Precision) -> Tables:
+    depth = len(nodes_of(database.path))
+    everything = sorted(devices, key=lambda device: device.path)
+    members: dict[str, list[Device]] = defaultdict(list)
+    needs_device: set[str] = set()
+    for device in everything:
+        nodes = nodes_of(device.path)[depth:]
+        if not nodes:
+            continue
+        name, tag_keys = _table_and_keys(nodes, device.tag_keys)
+        members[name].append(Device(device.path, device.series, tag_keys))
+        if len(tag_keys) < len(nodes) - 1:
+            needs_device.add(name)
+
+    all_devices = Table(schema_name, database, ALL_DEVICES, everything, precision, has_tags=False, has_device=True)
+    tables = {ALL_DEVICES: all_devices}
+    spellings = sorted(members)
+    names = Names(
+        [Named(ALL_DEVICES, "all", is_permanent=True), *(Named(each, "table") for each in spellings)], fold=str
+    )
+    for name, spelling in zip(names.listed[1:], spellings, strict=True):
+        own, has_device = members[spelling], spelling in needs_device
+        tables[name] = Table(schema_name, database, name, own, precision, has_tags=True, has_device=has_device)
+    return Tables(names, tables)
+
+
+def _table_and_keys(nodes: Sequence[str], tag_keys: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
+    """The table and the tag keys of a device with these nodes below its database.
+
+    If its plain path is taken, line protocol adds the keys or a backslash to the name of a measurement.
+    """
+    name = name_of(nodes[0])
+    keyed = split_keyed_name(name, len(nodes) - 1)
+    if keyed is not None and tag_keys in ((), keyed[1]):
+        name, tag_keys = keyed
+    return name.rstrip("\\") or name, tag_keys
+
+
+def _tags_of(device: Device) -> dict[str, str]:
+    nodes = nodes_of(device.path)
+    values = nodes[len(nodes) - len(device.tag_keys) :]
+    return dict(zip(device.tag_keys, map(name_of, values), strict=True))

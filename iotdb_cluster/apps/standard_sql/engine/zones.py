@@ -1,0 +1,49 @@
+"""The time zones of connections."""
+
+from datetime import UTC, datetime
+from functools import cache
+from math import gcd
+from zoneinfo import ZoneInfo, available_timezones
+
+from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.posix_zones import OFFSET_ZONE, fixed_zone
+
+_REGULAR_YEARS = range(2012, 2040)
+
+REGULAR_SINCE_US = int(datetime(_REGULAR_YEARS.start, 1, 1, tzinfo=UTC).timestamp()) * SECOND_US
+"""Before this time, some zones had offsets with seconds, or changed their clocks a minute after midnight."""
+
+
+def zone_named(name: str) -> str:
+    """The proper spelling of the name of a zone. Raises `PgError`."""
+    if name.upper() in ("UTC", "Z"):
+        return "UTC"
+    if (offset := OFFSET_ZONE.fullmatch(name)) is not None:
+        return f"GMT{offset[1]}{offset[2]:0>2}:{offset[3]}"
+    found = known_zone(name)
+    if found is None:
+        raise PgError(
+            SqlState.INVALID_PARAMETER_VALUE,
+            f'invalid value for parameter "TimeZone": "{name[:100]}": use a name such as Europe/Berlin or UTC',
+        )
+    return found
+
+
+def known_zone(name: str) -> str | None:
+    """The proper spelling of a name such as Europe/Berlin, if there is such a zone."""
+    return _zones().get(name.lower())
+
+
+@cache
+def zone_step_us(name: str) -> int:
+    """Since `REGULAR_SINCE_US`, the days of a zone begin, and its clocks change, at multiples of this length."""
+    zone = fixed_zone(name) or ZoneInfo(name)
+    seasons = [datetime(year, month, 1, tzinfo=UTC) for year in _REGULAR_YEARS for month in (1, 7)]
+    offsets = {int(offset.total_seconds()) for each in seasons if (offset := each.astimezone(zone).utcoffset())}
+    return gcd(HOUR_US, *[offset * SECOND_US for offset in offsets]) if name != "UTC" else DAY_US
+
+
+@cache
+def _zones() -> dict[str, str]:
+    return {name.lower(): name for name in available_timezones()}

@@ -1,0 +1,147 @@
+"""The gateway's client for the PostgreSQL port. It runs one statement, and gets the result in Arrow's format."""
+
+import struct
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from math import inf
+from typing import Self
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.pg_types import BOOL, INT4, INT8, NUMERIC
+from iotdb_cluster.apps.standard_sql.protocol.channel import Channel, Message
+from iotdb_cluster.apps.standard_sql.protocol.messages import (
+    CLEAR_TEXT_PASSWORD,
+    TLS_REQUEST,
+    VERSION_3_0,
+    FromClient,
+    FromServer,
+    error_in,
+    int32,
+    string,
+)
+from iotdb_cluster.client.failover import Address
+from iotdb_cluster.errors import LookUpFailed
+from iotdb_cluster.protocol.network.dialer import dial
+from iotdb_cluster.protocol.rpc.stream import Stream
+from iotdb_cluster.tls import Tls, cause_of
+from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.sql_process import ARROW_OPTION
+
+LOGIN_TIMEOUT_S = 60.0
+"""The first login waits until the process behind the port has started."""
+MESSAGE_MAX_BYTES = 64 << 20
+LOOK_S = 0.25
+
+
+def _oid_of(value: str | float | None) -> int:
+    """0 leaves the type to the place of the parameter."""
+    if isinstance(value, bool):
+        return BOOL.oid
+    if isinstance(value, int) and abs(value) < 2**63:
+        return INT4.oid if abs(value) < 2**31 else INT8.oid
+    return NUMERIC.oid if isinstance(value, int | float) else 0
+
+
+class ArrowClient:
+    """A context manager. All methods raise `PgError`.
+
+    While it waits, it asks `is_abandoned` regularly, and gives up if that is true. The query ends with the connection.
+    """
+
+    def __init__(self, address: Address, is_abandoned: Callable[[], bool] = lambda: False) -> None:
+        self._address = address
+        self._is_abandoned = is_abandoned
+        with self._as_pg_errors():
+            stream = Stream(dial(address, LOGIN_TIMEOUT_S))
+            stream.tune()
+        self._channel = Channel(stream, LOGIN_TIMEOUT_S)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._channel.stream.close()
+
+    def log_in(self, user: str, password: str, options: Mapping[str, str], tls: Tls | None) -> None:
+        """`options` are those of the startup message, such as `database` and `timezone`."""
+        ends_at_s = time.monotonic() + LOGIN_TIMEOUT_S
+        entries = {**options, "user": user, ARROW_OPTION: "on"}
+        with self._as_pg_errors():
+            if tls is not None:
+                self._start_tls(tls, ends_at_s)
+            pairs = b"".join(string(name) + string(value) for name, value in entries.items())
+            self._channel.send(b"", int32(VERSION_3_0) + pairs + b"\0")
+            while (message := self._receive(ends_at_s)).kind != FromServer.READY:
+                if message.kind == FromServer.AUTHENTICATION and message.body.int32() == CLEAR_TEXT_PASSWORD:
+                    self._channel.send(FromClient.PASSWORD, string(password))
+
+    def query(
+        self, sql: str, parameters: Sequence[str | float | None] = ()
+    ) -> tuple[pa.Schema, Iterator[pa.RecordBatch]]:
+        """`parameters` are the values of `$1`, `$2`, ... Each has the type that it would have as a constant.
+
+        A statement that is no query has no columns.
+        """
+        if "\0" in sql:
+            raise PgError(SqlState.CHARACTER_NOT_IN_REPERTOIRE, "the statement has a zero byte")
+        unnamed, none = string(""), struct.pack("!H", 0)
+        encoded = [None if value is None else str(value).encode(errors="replace") for value in parameters]
+        types = struct.pack(f"!H{len(parameters)}I", len(parameters), *map(_oid_of, parameters))
+        values = b"".join(int32(-1) if value is None else int32(len(value)) + value for value in encoded)
+        with self._as_pg_errors():
+            self._channel.send(FromClient.PARSE, unnamed + string(sql) + types)
+            self._channel.send(FromClient.BIND, 2 * unnamed + none + struct.pack("!H", len(encoded)) + values + none)
+            self._channel.send(FromClient.DESCRIBE, b"P" + unnamed)
+            self._channel.send(FromClient.EXECUTE, unnamed + int32(0))
+            self._channel.send(FromClient.SYNC)
+        parts = self._parts()
+        first = next(parts, None)
+        schema = pa.schema([]) if first is None else pa.ipc.read_schema(first)
+        return schema, (pa.ipc.read_record_batch(part, schema) for part in parts)
+
+    def _parts(self) -> Iterator[pa.Buffer]:
+        # The port bounds the time of a query, and the system notices a machine that is gone.
+        with self._as_pg_errors():
+            while (message := self._receive(inf)).kind != FromServer.READY:
+                if message.kind == FromServer.COPY_DATA:
+                    yield pa.py_buffer(message.body.rest())
+
+    def _start_tls(self, tls: Tls, ends_at_s: float) -> None:
+        self._channel.send(b"", int32(TLS_REQUEST))
+        self._channel.flush()
+        if self._channel.receive_bytes(1, ends_at_s) == b"S":
+            self._channel.start_tls(tls.certificates.contexts().caller, tls.host or self._address[0], ends_at_s)
+        elif tls.is_required:
+            raise ConnectionRefusedError("it has no TLS")
+
+    def _receive(self, ends_at_s: float) -> Message:
+        self._channel.flush()
+        while not self._has_message(min(ends_at_s, time.monotonic() + LOOK_S)):
+            if self._is_abandoned():
+                raise PgError(SqlState.QUERY_CANCELED, "canceling statement because its client has left")
+            if time.monotonic() >= ends_at_s:
+                raise ConnectionError("it has not responded in time")
+        message = self._channel.receive(MESSAGE_MAX_BYTES, ends_at_s)
+        if message.kind == FromServer.ERROR:
+            raise error_in(message.body)
+        return message
+
+    def _has_message(self, ends_at_s: float) -> bool:
+        try:
+            self._channel.wait(ends_at_s)
+        except BlockingIOError:
+            return False
+        return True
+
+    @contextmanager
+    def _as_pg_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except LookUpFailed as error:
+            raise PgError(SqlState.CONNECTION_FAILURE, error.message) from error
+        except OSError as error:
+            text = f"the PostgreSQL port {address_text(self._address)} has failed: {cause_of(error)}"
+            raise PgError(SqlState.CONNECTION_FAILURE, text) from error

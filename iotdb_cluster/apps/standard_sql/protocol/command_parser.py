@@ -1,0 +1,260 @@
+"""Parses the commands of a session. All other statements go to the engine's parser."""
+
+from collections.abc import Callable
+
+from iotdb_cluster.apps.standard_sql.engine import Query
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.protocol import commands
+from iotdb_cluster.apps.standard_sql.protocol.commands import Command, Statement
+from iotdb_cluster.apps.standard_sql.protocol.tokens import Kind, Token, tokens_of
+
+_SPELLED_OUT = {
+    "time zone": "timezone",
+    "transaction isolation level": "transaction_isolation",
+    "session authorization": "session_authorization",
+    "schema": "search_path",
+    "names": "client_encoding",
+    "role": "role",
+}
+"""The variables that SQL names by keywords. SET takes their value without `TO`."""
+
+_UNSUPPORTED = {
+    "prepare": "use the prepared statements of your driver",
+    "execute": "use the prepared statements of your driver",
+    "listen": "repeat a query instead",
+}
+_COUNT_MAX_DIGITS = 18
+
+
+def parse_statement(text: str, parse_query: Callable[[str], Query]) -> Statement:
+    """`text` is one statement, without a semicolon. Raises `PgError`."""
+    return _Parser(text, parse_query).command() or parse_query(text)
+
+
+class _Parser:
+    def __init__(self, text: str, parse_query: Callable[[str], Query]) -> None:
+        self._parse_query = parse_query
+        self._text = text
+        self._tokens = tokens_of(text)
+        self._ahead: list[Token] = []
+
+    def command(self) -> Command | None:
+        first = self._take()
+        command = self._command_after(first.value) if first.kind == Kind.WORD else None
+        if command is not None and not isinstance(command, commands.Declare) and self._peek() is not None:
+            raise self._syntax_error()
+        return command
+
+    def _command_after(self, keyword: str) -> Command | None:
+        match keyword:
+            case "begin" | "start":
+                self._accept("work", "transaction")
+                return commands.Begin(self._transaction_modes())
+            case "commit" | "end":
+                self._accept("work", "transaction")
+                return commands.Commit()
+            case "rollback" | "abort":
+                self._accept("work", "transaction")
+                return commands.RollbackTo(self._savepoint()) if self._accept("to") else commands.Rollback()
+            case "savepoint":
+                return commands.Savepoint(self._name())
+            case "release":
+                return commands.Release(self._savepoint())
+            case "set":
+                return self._set()
+            case "reset":
+                return commands.Reset(None if self._accept("all") else self._variable())
+            case "show":
+                return commands.Show(None if self._accept("all") else self._variable())
+            case "declare":
+                return self._declare()
+            case "fetch" | "move":
+                return self._fetch(only_moves=keyword == "move")
+            case "close":
+                return commands.Close(None if self._accept("all") else self._name())
+            case "deallocate":
+                self._accept("prepare")
+                return commands.Deallocate(None if self._accept("all") else self._name())
+            case "discard":
+                what = self._expect("all", "plans", "sequences", "temp", "temporary")
+                return commands.DiscardAll() if what == "all" else commands.NoEffect(f"DISCARD {what.upper()}")
+            case "unlisten":
+                self._take()
+                return commands.NoEffect("UNLISTEN")
+            case "copy":
+                return self._copy()
+        if keyword in _UNSUPPORTED:
+            raise _unsupported(keyword.upper(), _UNSUPPORTED[keyword])
+        return None
+
+    def _transaction_modes(self) -> bool:
+        """True if they ask for a snapshot. The other modes change nothing for a port that only reads."""
+        wants_snapshot = False
+        while self._peek() is not None:
+            if self._accept("isolation level repeatable read", "isolation level serializable"):
+                wants_snapshot = True
+            elif not self._accept("isolation level read committed", "isolation level read uncommitted"):
+                self._expect("read only", "read write", "deferrable", "not deferrable", ",")
+        return wants_snapshot
+
+    def _savepoint(self) -> str:
+        self._accept("savepoint")
+        return self._name()
+
+    def _set(self) -> Command:
+        if self._accept("transaction", "session characteristics as transaction"):
+            return commands.SetTransaction(self._transaction_modes())
+        is_local = not self._is_next("session authorization") and self._accept("session", "local") == "local"
+        is_spelled_out = any(map(self._is_next, _SPELLED_OUT))
+        name = self._variable()
+        if not self._accept("=", "to") and not is_spelled_out:
+            raise self._syntax_error()
+        if self._accept("default", "local"):
+            return commands.Set(name, None, is_local)
+        values = [self._value()]
+        while self._accept(","):
+            values.append(self._value())
+        return commands.Set(name, tuple(values), is_local)
+
+    def _variable(self) -> str:
+        if keywords := self._accept(*_SPELLED_OUT):
+            return _SPELLED_OUT[keywords]
+        name = self._name()
+        while self._accept("."):
+            name += f".{self._name()}"
+        return name.lower()
+
+    def _value(self) -> str:
+        return self._take(Kind.WORD, Kind.QUOTED, Kind.STRING, Kind.NUMBER).value
+
+    def _declare(self) -> Command:
+        name, options = self._name(), set()
+        while option := self._accept("binary", "asensitive", "insensitive", "no scroll", "scroll"):
+            options.add(option)
+        self._expect("cursor")
+        is_held = self._accept("with hold", "without hold") == "with hold"
+        self._expect("for")
+        query = self._parse_query(self._text[self._take().start :])
+        return commands.Declare(name, query, is_binary="binary" in options, is_held=is_held)
+
+    def _fetch(self, *, only_moves: bool) -> Command:
+        if self._accept("prior", "first", "last", "absolute", "relative", "backward"):
+            raise _only_forward()
+        self._accept("forward", "next")
+        count = None if self._accept("all") else self._count()
+        self._accept("from", "in")
+        return commands.Fetch(self._name(), count, only_moves)
+
+    def _count(self) -> int:
+        token = self._peek()
+        if token is None or token.kind != Kind.NUMBER:
+            return 1
+        if "." in token.value or len(token.value) > _COUNT_MAX_DIGITS:
+            raise self._syntax_error()
+        if (count := int(self._take().value)) < 0:
+            raise _only_forward()
+        return count
+
+    def _copy(self) -> Command | None:
+        """None for COPY FROM and for a file, which the engine refuses like any write."""
+        if self._is_next("("):
+            query = self._in_parentheses()
+        else:
+            start = self._peek()
+            end = self._take(Kind.WORD, Kind.QUOTED)
+            while self._accept("."):
+                end = self._take(Kind.WORD, Kind.QUOTED)
+            columns = self._in_parentheses() if self._is_next("(") else "*"
+            query = f"SELECT {columns}\nFROM {self._text[(start or end).start : end.end]}"
+        if not self._accept("to stdout"):
+            return None
+        return commands.CopyOut(self._parse_query(query), _copy_format(self._copy_options()))
+
+    def _in_parentheses(self) -> str:
+        opening, depth = self._take(), 1
+        while depth:
+            token = self._take()
+            depth += {"(": 1, ")": -1}.get(token.value, 0) if token.kind == Kind.SYMBOL else 0
+        return self._text[opening.end : token.start]
+
+    def _copy_options(self) -> dict[str, str]:
+        """Both `WITH (FORMAT csv, HEADER true)` and the older `WITH CSV HEADER`."""
+        self._accept("with")
+        is_list, options = self._accept("(") is not None, {}
+        while self._peek() is not None and not self._is_next(")"):
+            name = self._name()
+            self._accept("as")
+            if name in ("csv", "binary") and not is_list:
+                options["format"] = name
+            elif name not in ("format", "header", "delimiter", "null"):
+                raise _unsupported(f"the option {name.upper()} of COPY", "use FORMAT, HEADER, DELIMITER and NULL")
+            elif name == "header" and (not is_list or self._is_next(",") or self._is_next(")")):
+                options[name] = "true"
+            else:
+                options[name] = self._value()
+            self._accept(",")
+        if is_list:
+            self._expect(")")
+        return options
+
+    def _name(self) -> str:
+        return self._take(Kind.WORD, Kind.QUOTED).value
+
+    def _peek(self, distance: int = 0) -> Token | None:
+        while len(self._ahead) <= distance and (token := next(self._tokens, None)) is not None:
+            self._ahead.append(token)
+        return self._ahead[distance] if distance < len(self._ahead) else None
+
+    def _take(self, *kinds: Kind) -> Token:
+        """The next token, which must be of one of the `kinds`, if there are any."""
+        token = self._peek()
+        if token is None or (kinds and token.kind not in kinds):
+            raise self._syntax_error()
+        return self._ahead.pop(0)
+
+    def _is_next(self, phrase: str) -> bool:
+        for distance, word in enumerate(phrase.split()):
+            token = self._peek(distance)
+            if token is None or token.kind not in (Kind.WORD, Kind.SYMBOL) or token.value != word:
+                return False
+        return True
+
+    def _accept(self, *phrases: str) -> str | None:
+        """Take the first of the phrases that comes next, and return it."""
+        found = next(filter(self._is_next, phrases), None)
+        if found is not None:
+            del self._ahead[: len(found.split())]
+        return found
+
+    def _expect(self, *phrases: str) -> str:
+        if (found := self._accept(*phrases)) is None:
+            raise self._syntax_error()
+        return found
+
+    def _syntax_error(self) -> PgError:
+        token = self._peek()
+        place = "end of input" if token is None else f'or near "{self._text[token.start : token.end][:40]}"'
+        return PgError(SqlState.SYNTAX_ERROR, f"syntax error at {place}")
+
+
+def _copy_format(options: dict[str, str]) -> commands.CopyFormat:
+    name, header = options.get("format", "text").lower(), options.get("header", "false").lower()
+    delimiter = options.get("delimiter", "," if name == "csv" else "\t")
+    null = options.get("null", "" if name == "csv" else "\\N")
+    if name not in ("text", "csv", "binary"):
+        raise _unsupported(f'the format "{name[:40]}" of COPY', "use text, csv or binary")
+    if name == "binary" and len(options) > 1:
+        raise _unsupported("a binary COPY with further options", "leave them out")
+    if header not in ("true", "on", "1", "false", "off", "0"):
+        raise _unsupported(f"HEADER {header[:40]}", "use true or false")
+    if len(delimiter) != 1 or not delimiter.isascii() or delimiter.isalnum() or delimiter in f'\r\n\\".{null}':
+        raise _unsupported(f'the delimiter "{delimiter[:40]}"', "use one sign, such as a comma, a semicolon or a tab")
+    return commands.CopyFormat(name, delimiter, null, has_header=header in ("true", "on", "1"))
+
+
+def _unsupported(what: str, remedy: str) -> PgError:
+    return PgError(SqlState.FEATURE_NOT_SUPPORTED, f"{what} is not supported: {remedy}")
+
+
+def _only_forward() -> PgError:
+    return _unsupported("this direction", "a cursor only moves forward, with NEXT, FORWARD, a count or ALL")

@@ -1,0 +1,119 @@
+"""The statements that a session executes without the engine: transactions, variables and cursors."""
+
+from dataclasses import dataclass
+
+from iotdb_cluster.apps.standard_sql.engine import Query
+
+
+@dataclass(frozen=True, slots=True)
+class Begin:
+    wants_snapshot: bool
+    """True for the isolation levels REPEATABLE READ and SERIALIZABLE."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetTransaction:
+    wants_snapshot: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    pass
+
+
+@dataclass(frozen=True, slots=True)
+class Rollback:
+    pass
+
+
+@dataclass(frozen=True, slots=True)
+class Savepoint:
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class RollbackTo:
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class Set:
+    name: str
+    values: tuple[str, ...] | None
+    """None for DEFAULT."""
+    is_local: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Reset:
+    name: str | None
+    """None for ALL, as in the three commands that follow."""
+
+
+@dataclass(frozen=True, slots=True)
+class Show:
+    name: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Close:
+    name: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Deallocate:
+    name: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class DiscardAll:
+    pass
+
+
+@dataclass(frozen=True, slots=True)
+class Declare:
+    name: str
+    query: Query
+    is_binary: bool
+    is_held: bool
+    """True if the cursor survives its transaction."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fetch:
+    name: str
+    count: int | None
+    """None for ALL."""
+    only_moves: bool
+
+
+@dataclass(frozen=True, slots=True)
+class CopyFormat:
+    name: str
+    """`text`, `csv` or `binary`."""
+    delimiter: str
+    null: str
+    has_header: bool
+
+
+@dataclass(frozen=True, slots=True)
+class CopyOut:
+    query: Query
+    format: CopyFormat
+
+
+@dataclass(frozen=True, slots=True)
+class NoEffect:
+    """Connection pools send these to undo things that this port does not have."""
+
+    tag: str
+
+
+Transactional = Begin | SetTransaction | Commit | Rollback | Savepoint | Release | RollbackTo
+Command = Transactional | Set | Reset | Show | Close | Deallocate | DiscardAll | Declare | Fetch | CopyOut | NoEffect
+Statement = Query | Command

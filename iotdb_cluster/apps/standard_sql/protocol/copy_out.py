@@ -1,0 +1,72 @@
+"""Encodes a result for `COPY ... TO STDOUT`. Clients expect one message for each row."""
+
+import re
+import struct
+from collections.abc import Iterable, Iterator
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.standard_sql.protocol.commands import CopyFormat
+from iotdb_cluster.apps.standard_sql.protocol.messages import FromServer, int32
+from iotdb_cluster.apps.standard_sql.protocol.rows import data_rows, text_cells
+
+_BINARY_HEADER = b"PGCOPY\n\xff\r\n\0" + int32(0) + int32(0)
+_BINARY_TRAILER = struct.pack("!h", -1)
+_ESCAPES = {"\\": "\\\\", "\b": "\\b", "\f": "\\f", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\v": "\\v"}
+_MESSAGE_HEAD_BYTES = 5
+
+
+def copy_response(column_count: int, form: CopyFormat) -> bytes:
+    """The body of the message that begins the copy."""
+    is_binary = form.name == "binary"
+    return struct.pack(f"!bH{column_count}h", is_binary, column_count, *[is_binary] * column_count)
+
+
+def copy_messages(
+    schema: pa.Schema, batches: Iterable[pa.RecordBatch], form: CopyFormat, time_zone: str
+) -> Iterator[bytes]:
+    """Whole messages, a batch at a time. No batch may be empty."""
+    if form.name == "binary":
+        yield from _binary_messages(batches, time_zone)
+        return
+    if form.has_header:
+        yield _lines([pa.array([name.encode()], pa.binary()) for name in schema.names], form)
+    for batch in batches:
+        yield _lines([text_cells(column, time_zone) for column in batch.columns], form)
+
+
+def _binary_messages(batches: Iterable[pa.RecordBatch], time_zone: str) -> Iterator[bytes]:
+    """A row has the layout of a query's row. Drivers look for the header in the message of the first row."""
+    header = _BINARY_HEADER
+    for batch in batches:
+        rows = data_rows(batch, [True] * batch.num_columns, time_zone, FromServer.COPY_DATA)
+        if header:
+            end = 1 + int.from_bytes(rows[1:_MESSAGE_HEAD_BYTES])
+            rows, header = _message(header + rows[_MESSAGE_HEAD_BYTES:end]) + rows[end:], b""
+        yield rows
+    yield _message(header + _BINARY_TRAILER)
+
+
+def _lines(columns: list[pa.Array], form: CopyFormat) -> bytes:
+    encode = _quoted if form.name == "csv" else _escaped
+    cells = [encode(column, form).fill_null(form.null.encode()) for column in columns]
+    lines = pc.binary_join_element_wise(*cells, form.delimiter.encode())
+    return b"".join(_message(line + b"\n") for line in lines.to_pylist())
+
+
+def _escaped(cells: pa.Array, form: CopyFormat) -> pa.Array:
+    for character, escape in (_ESCAPES | {form.delimiter: _ESCAPES.get(form.delimiter, f"\\{form.delimiter}")}).items():
+        cells = pc.replace_substring(cells, character, escape)
+    return cells
+
+
+def _quoted(cells: pa.Array, form: CopyFormat) -> pa.Array:
+    """A value that looks like null, or like the end of the data, also gets quotes."""
+    has_syntax = pc.match_substring_regex(cells, rf'["\r\n{re.escape(form.delimiter)}]|^\\\.$')
+    quoted = pc.binary_join_element_wise(b'"', pc.replace_substring(cells, '"', '""'), b'"', b"")
+    return pc.if_else(pc.or_(has_syntax, pc.equal(cells, form.null.encode())), quoted, cells)
+
+
+def _message(body: bytes) -> bytes:
+    return FromServer.COPY_DATA.value + int32(len(body) + 4) + body

@@ -1,0 +1,264 @@
+"""Bounds the queries of all connections: how many run at once, for how long, with how much memory and disk."""
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from math import inf
+from pathlib import Path
+
+import structlog
+
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementTimedOut
+from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.ballast import Ballast
+from iotdb_cluster.system.places import Place, Places
+from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.sizes import MIB
+
+log = structlog.get_logger()
+
+TICK_S = 0.05
+MEMORY_PATIENCE_S = 3.0
+"""The process exits if its memory is still above the limit so long after it has stopped its queries."""
+MEMORY_EXIT_FACTOR = 1.25
+"""The process exits at once at this multiple of its limit. A query does not notice a stop in the middle of a value."""
+STOP_PATIENCE_S = 2.0
+"""A query that runs on so long after its stop is stuck, and loses its place. Some functions never look for a stop."""
+STUCK_MAX_S = 120.0
+"""Only the end of the process ends a stuck query. That costs all connections, so the query gets time to finish."""
+FAILED_CHECKS_MAX_COUNT = 20
+SPARE_PLACE_COUNT = 3
+"""Only light steps get these. So a tool can still log in, and find and stop the queries that have all other places."""
+
+
+def resident_bytes() -> int:
+    return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+
+def _free_disk_bytes(settings: Settings) -> int:
+    return Ballast(Path(settings.data_dir)).free_bytes()
+
+
+class Watchdog:
+    """Stops the queries that break a limit, or whose client is gone. Its thread sleeps while no query runs."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        *,
+        used_bytes: Callable[[], int] = resident_bytes,
+        free_bytes: Callable[[Settings], int] = _free_disk_bytes,
+        exit_process: ExitProcess = exit_process,
+    ) -> None:
+        self.settings = settings
+        self.places = Places(settings.pg_query_max_count)
+        self.spare_places = Places(SPARE_PLACE_COUNT)
+        self._used_bytes = used_bytes
+        self._free_bytes = free_bytes
+        self._exit_process = exit_process
+        self._failed_checks = FailureRun(Exit.WATCHDOG_FAILS, FAILED_CHECKS_MAX_COUNT, exit_process)
+        self._changed = threading.Condition()
+        self._watched: set[QueryGuard] = set()
+        self._over_limit_since_s = inf
+        self._is_closed = False
+
+    def run(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._watched or self._is_closed or self._over_limit_since_s < inf)
+                if self._is_closed:
+                    return
+            time.sleep(TICK_S)
+            self.check(time.monotonic())
+
+    def close(self) -> None:
+        with self._changed:
+            self._is_closed = True
+            self._changed.notify()
+
+    @contextmanager
+    def watching(self, guard: "QueryGuard") -> Iterator[None]:
+        with self._changed:
+            self._watched.add(guard)
+            self._changed.notify()
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._watched.remove(guard)
+
+    def check(self, now_s: float) -> None:
+        """Raises nothing. Without its checks no limit holds, so the process exits if they keep failing."""
+        with self._changed:
+            guards = list(self._watched)
+        try:
+            try:
+                self._check_resources(guards, now_s)
+            finally:
+                # Timeouts and cancel requests must work even if the memory or the disk cannot be measured.
+                self._check_queries(guards, now_s)
+        except Exception as error:
+            if not self._failed_checks.count:
+                log.error("unexpected_error", exc_info=error)
+            self._failed_checks.note_failure()
+        else:
+            self._failed_checks.note_success()
+
+    def _check_queries(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
+        for guard in guards:
+            guard.check(now_s)
+        stuck_s = [seconds for guard in guards if (seconds := guard.stopped_for_s(now_s)) > STOP_PATIENCE_S]
+        if len(stuck_s) > self.settings.pg_query_max_count or max(stuck_s, default=0) > STUCK_MAX_S:
+            log.error("standard_sql_gives_up", why="queries_do_not_stop", queries=len(stuck_s))
+            self._exit_process(Exit.QUERIES_DO_NOT_STOP)
+
+    def _check_resources(self, guards: Sequence["QueryGuard"], now_s: float) -> None:
+        is_over_limit = self._check_memory(now_s)
+        # Each connection has a limit for its files, but together they could take the room that writes need.
+        is_disk_low = self._free_bytes(self.settings) < low_disk_bytes(self.settings.disk_reserve_mb * MIB)
+        for guard in guards:
+            if is_over_limit:
+                text = (
+                    f"the queries on this port need more than pg_memory_limit_mb ({self.settings.pg_memory_limit_mb}) "
+                    "together: try again, or select less"
+                )
+                guard.stop(PgError(SqlState.OUT_OF_MEMORY, text))
+            if is_disk_low:
+                text = (
+                    "the query needs temporary files, but the node has less than twice disk_reserve_mb "
+                    f"({self.settings.disk_reserve_mb}) free: make room, or select less"
+                )
+                guard.stop_if_spilled(PgError(SqlState.DISK_FULL, text))
+
+    def _check_memory(self, now_s: float) -> bool:
+        used, limit = self._used_bytes(), self.settings.pg_memory_limit_mb * MIB
+        self._over_limit_since_s = min(self._over_limit_since_s, now_s) if used > limit else inf
+        if used > limit * MEMORY_EXIT_FACTOR or now_s - self._over_limit_since_s > MEMORY_PATIENCE_S:
+            log.error("standard_sql_out_of_memory", used_mb=used // MIB, limit_mb=limit // MIB)
+            self._exit_process(Exit.OUT_OF_MEMORY)
+        return used > limit
+
+
+class QueryGuard:
+    """Applies the limits to the work of one connection. Other threads may stop and check it."""
+
+    def __init__(
+        self,
+        watchdog: Watchdog,
+        user: str,
+        interrupt: Callable[[], None],
+        has_client_left: Callable[[], bool],
+        has_spilled: Callable[[], bool],
+    ) -> None:
+        self._has_spilled = has_spilled
+        self._watchdog = watchdog
+        self._user = user
+        self._interrupt = interrupt
+        self._has_client_left = has_client_left
+        self._lock = threading.Lock()
+        """Held during an interrupt, so that none arrives late and hits the next statement."""
+        self._reason: PgError | None = None
+        self._statement_count = 0
+        self._statement_ends_at_s = inf
+        self._step_ends_at_s: float | None = None
+        """None between steps."""
+        self._place: Place | None = None
+        self._interrupted_at_s = inf
+        """When the running step got its first interrupt."""
+
+    def begin_statement(self, timeout_ms: int) -> None:
+        """Forget an earlier stop: a cancel request only concerns the statement that runs. 0 means no timeout."""
+        with self._lock:
+            self._reason = None
+            self._statement_count += 1
+        self._statement_ends_at_s = time.monotonic() + timeout_ms / 1000 if timeout_ms else inf
+
+    @contextmanager
+    def step(self, *, is_light: bool = False) -> Iterator[None]:
+        """Run one call of the engine. Raises the reason of a stop as a `PgError`.
+
+        A query has a place only during its steps, so a client that reads slowly keeps nobody waiting.
+        """
+        self._step_ends_at_s = time.monotonic() + self._watchdog.settings.query_timeout_ms / 1000
+        try:
+            with self._watchdog.watching(self), self._in_place(is_light=is_light):
+                yield
+        except PgError as error:
+            raise self._reason or error from None
+        finally:
+            with self._lock:
+                self._step_ends_at_s = None
+                self._interrupted_at_s = inf
+
+    def stop(self, reason: PgError) -> None:
+        """The running statement fails at the next check, or when its next step begins."""
+        self._reason = self._reason or reason
+
+    def stop_if_spilled(self, reason: PgError) -> None:
+        """Stop the running statement if it has temporary files. One that begins during the look at them goes on."""
+        count_before = self._statement_count
+        has_spilled = self._has_spilled()
+        with self._lock:
+            if has_spilled and self._statement_count == count_before:
+                self.stop(reason)
+
+    def check(self, now_s: float) -> None:
+        with self._lock:
+            if self._step_ends_at_s is None:
+                return
+            if self._has_client_left():
+                self.stop(PgError(SqlState.QUERY_CANCELED, "canceling statement because its client has left"))
+            elif now_s >= self._step_ends_at_s:
+                limit = f"query_timeout_ms ({self._watchdog.settings.query_timeout_ms})"
+                self.stop(StatementTimedOut(f"{limit}: select less"))
+            self._check_statement_timeout(now_s)
+            # An interrupt is lost if it comes just before the engine begins, so each check repeats it.
+            if self._reason is not None:
+                self._interrupted_at_s = min(self._interrupted_at_s, now_s)
+                self._interrupt()
+            if self._place is not None and self.stopped_for_s(now_s) > STOP_PATIENCE_S:
+                log.warning("query_does_not_stop", user=self._user)
+                self._free_place()
+
+    def stopped_for_s(self, now_s: float) -> float:
+        """For how long the running step has ignored its stop."""
+        return max(0.0, now_s - self._interrupted_at_s)
+
+    def _check_statement_timeout(self, now_s: float) -> None:
+        if now_s >= self._statement_ends_at_s:
+            self.stop(StatementTimedOut("statement timeout"))
+
+    @contextmanager
+    def _in_place(self, *, is_light: bool) -> Iterator[None]:
+        self._check_statement_timeout(time.monotonic())
+        self._place = self._take_light_place() if is_light else self._take_usual_place()
+        if self._place is None:
+            assert self._reason is not None
+            raise self._reason
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._free_place()
+
+    def _take_usual_place(self) -> Place | None:
+        return self._watchdog.places.take(self._user, gives_up=lambda: self._reason is not None)
+
+    def _take_light_place(self) -> Place | None:
+        """Wait for a spare place, but take a usual one whenever there is one."""
+        usual, spare = self._watchdog.places, self._watchdog.spare_places
+        place = None
+        while place is None and self._reason is None:
+            place = usual.try_take(self._user) or spare.take(
+                self._user, gives_up=lambda: self._reason is not None or usual.has_room(self._user)
+            )
+        return place
+
+    def _free_place(self) -> None:
+        if self._place is not None:
+            self._watchdog.places.free(self._place)
+            self._watchdog.spare_places.free(self._place)
+            self._place = None

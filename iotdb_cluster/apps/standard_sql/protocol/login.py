@@ -1,0 +1,97 @@
+"""Turns a login request into a session: the node checks the password, and the connection gets its engine."""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from iotdb_cluster.apps.standard_sql.engine import Engine, Limits
+from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_of
+from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
+from iotdb_cluster.apps.standard_sql.protocol.startup import LoginRequest
+from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
+from iotdb_cluster.client.cluster_secrets import tls_for
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.gateway_proof import forwarded_for
+from iotdb_cluster.types.sql_process import ARROW_OPTION
+
+_DEFAULT_DATABASES = ("postgres", "root")
+"""Tools connect to the first if the user names none. With these names, all databases are on the search path."""
+_NO_VARIABLES = (ARROW_OPTION, *forwarded_for("", ""), "client_encoding")
+"""A client with another encoding is told UTF8 with the variables of its session, and changes to that."""
+_NAMES_SHOWN = 10
+
+
+def open_node_session(
+    request: LoginRequest, client: str, key: str, node: NodeAddress, settings: Settings
+) -> InternalSession:
+    """Log in at the node, which throttles wrong passwords by the address of the `client`. Raises `PgError`."""
+    session = InternalSession(
+        [(ip, node.port) for ip in node.ips],
+        request.user,
+        request.password,
+        timeout_ms=settings.query_timeout_ms,
+        time_zone="UTC",
+        dialect="current",
+    )
+    try:
+        session.set_login_options(forwarded=forwarded_for(client, key) if key else {})
+        tls = tls_for((node.name, node.port))
+        session.set_tls(tls and replace(tls, host=node.name))
+        session.open()
+    except ClusterError as error:
+        session.drop()
+        raise pg_error_of(error) from error
+    return session
+
+
+def refuse_unconfined(user: str, settings: Settings) -> None:
+    """Without Landlock, a flaw of the engine could give a user the node's files. The main account may read them all."""
+    if user != settings.username and not settings.pg_allow_unconfined:
+        text = (
+            f"only {settings.username} may use this port, because the node's kernel has no Landlock to confine "
+            "queries: use Linux 5.13 or later with Landlock enabled, or set pg_allow_unconfined"
+        )
+        raise PgError(SqlState.INVALID_AUTHORIZATION_SPECIFICATION, text)
+
+
+def open_engine(
+    session: InternalSession,
+    request: LoginRequest,
+    settings: Settings,
+    spill_directory: Path,
+    listings: ListingCache,
+    held: ExitStack,
+) -> tuple[Engine, Variables]:
+    """The engine lasts until `held` closes. Raises `PgError`."""
+    limits = Limits(memory_mb=settings.query_memory_limit_mb, spill_directory=spill_directory)
+    engine = Engine(session, limits, list_tables=partial(listings.tables, request.user))
+    held.callback(engine.close)
+    variables = Variables(engine, request.user, _search_path(request, engine.schemas()))
+    return engine, variables
+
+
+def apply_options(options: Mapping[str, str], variables: Variables, warn: Callable[[str], None]) -> None:
+    """Make the options of the startup message the defaults of the session. Raises `PgError` for an invalid value."""
+    for name, value in options.items():
+        if name in _NO_VARIABLES:
+            continue
+        if name in variables.values:
+            variables.set_default(name, value)
+        else:
+            warn(f'the option "{name}" has no effect on this port')
+
+
+def _search_path(request: LoginRequest, schemas: Sequence[str]) -> Sequence[str]:
+    name = request.database if request.database in schemas else request.database.removeprefix("root.")
+    # A new database with one of the default names must not replace all the others. Its path reaches it.
+    if name in schemas and request.database not in _DEFAULT_DATABASES:
+        return [name]
+    if name in (request.user, *_DEFAULT_DATABASES):
+        return schemas
+    names = ", ".join([*schemas[:_NAMES_SHOWN], "or root for all" if schemas else "root"])
+    raise PgError(SqlState.INVALID_CATALOG_NAME, f'database "{request.database}" does not exist: connect to {names}')

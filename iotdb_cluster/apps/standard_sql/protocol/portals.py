@@ -1,0 +1,168 @@
+"""Prepared statements and portals: what a client keeps in its session, by name and within bounds."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Generic, NamedTuple, TypeVar
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.standard_sql.engine import Parameter
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.pg_types import PgType
+from iotdb_cluster.apps.standard_sql.protocol.commands import Statement
+
+UNNAMED = ""
+
+
+class RowStream:
+    """The rows of a result that the client has not taken yet."""
+
+    def __init__(
+        self, schema: pa.Schema, batches: Iterator[pa.RecordBatch], close: Callable[[], None] = lambda: None
+    ) -> None:
+        self.schema = schema
+        self.close = close
+        self._batches = batches
+        self._rest: pa.RecordBatch | None = None
+        self._failure: Exception | None = None
+
+    @classmethod
+    def of(cls, table: pa.Table) -> "RowStream":
+        return cls(table.schema, iter(table.to_batches()))
+
+    def take(self, count: int | None) -> Iterator[pa.RecordBatch]:
+        """The next `count` rows, or all. There are fewer only at the end of the result."""
+        while count != 0:
+            batch = self._rest if self._rest is not None else self._next_batch()
+            self._rest = None
+            if batch is None:
+                return
+            if count is not None:
+                if len(batch) > count:
+                    batch, self._rest = batch.slice(0, count), batch.slice(count)
+                count -= len(batch)
+            yield batch
+
+    def _next_batch(self) -> pa.RecordBatch | None:
+        # A cursor can outlive an error. Its next fetch must not look like the end of the result.
+        if self._failure is not None:
+            raise self._failure
+        try:
+            return next(self._batches, None)
+        except Exception as error:
+            self._failure = error
+            raise
+
+
+class Outcome(NamedTuple):
+    """The result of a statement."""
+
+    tag: str
+    """Names the command to the client. The number of rows replaces `{}`."""
+    rows: RowStream | None = None
+
+
+@dataclass(slots=True)
+class Prepared:
+    statement: Statement | None
+    """None for an empty one."""
+    parameter_types: list[PgType | None]
+    """None where the client has named no type that we know, and has not asked for one."""
+    text_bytes: int
+    text: str = ""
+    described: pa.Schema | None = None
+    """The columns that the client was last told. It may rely on them without asking again."""
+
+    def close(self) -> None:
+        """A prepared statement holds nothing but memory."""
+
+
+@dataclass(slots=True)
+class Portal:
+    """A statement with its parameters. It starts when the client first needs its columns or rows. A cursor is one."""
+
+    prepared: Prepared
+    parameters: Sequence[Parameter] = ()
+    are_binary: Sequence[bool] = ()
+    """The format of each column, or one for all. Without any, all are text."""
+    text_bytes: int = 0
+    is_held: bool = False
+    """True if it survives its transaction."""
+    outcome: Outcome | None = None
+
+    def close(self) -> None:
+        if self.outcome is not None and self.outcome.rows is not None:
+            self.outcome.rows.close()
+
+
+def formats_for(are_binary: Sequence[bool], count: int) -> Sequence[bool]:
+    """One format for each of `count` columns or parameters."""
+    if len(are_binary) <= 1:
+        return [any(are_binary)] * count
+    if len(are_binary) != count:
+        raise PgError(SqlState.PROTOCOL_VIOLATION, f"the Bind message has {len(are_binary)} formats for {count} values")
+    return are_binary
+
+
+class Kind(NamedTuple):
+    """What a registry holds, its bounds, and its errors."""
+
+    noun: str
+    max_count: int
+    max_bytes: int
+    missing: SqlState
+    duplicate: SqlState
+
+
+STATEMENTS = Kind(
+    "prepared statement", 1_000, 4 << 20, SqlState.INVALID_SQL_STATEMENT_NAME, SqlState.DUPLICATE_PREPARED_STATEMENT
+)
+PORTALS = Kind("cursor", 32, 8 << 20, SqlState.INVALID_CURSOR_NAME, SqlState.DUPLICATE_CURSOR)
+
+T = TypeVar("T", Prepared, Portal)
+
+
+class Registry(Generic[T]):
+    """The prepared statements or the portals of a session."""
+
+    def __init__(self, kind: Kind) -> None:
+        self._kind = kind
+        self._items: dict[str, T] = {}
+
+    def __getitem__(self, name: str) -> T:
+        if name not in self._items:
+            raise PgError(self._kind.missing, f'{self._kind.noun} "{name}" does not exist')
+        return self._items[name]
+
+    def add(self, name: str, item: T) -> None:
+        """A new unnamed item replaces the old one. Others must be closed before their name is used again."""
+        kind = self._kind
+        if name == UNNAMED:
+            self.close(name)
+        elif name in self._items:
+            raise PgError(kind.duplicate, f'{kind.noun} "{name}" already exists')
+        elif len(self._items) >= kind.max_count or self._bytes + len(name) + item.text_bytes > kind.max_bytes:
+            bounds = f"{kind.max_count} {kind.noun}s, with {kind.max_bytes} bytes together"
+            raise PgError(SqlState.PROGRAM_LIMIT_EXCEEDED, f"a connection has at most {bounds}: close some")
+        self._items[name] = item
+
+    def close(self, name: str) -> None:
+        """A name that does not exist is no error."""
+        if (item := self._items.pop(name, None)) is not None:
+            item.close()
+
+    def close_named(self, name: str | None) -> None:
+        """For CLOSE and DEALLOCATE: the name must exist, and None stands for all."""
+        if name is None:
+            self.close_all()
+        else:
+            self[name].close()
+            del self._items[name]
+
+    def close_all(self, is_kept: Callable[[T], bool] = lambda item: False) -> None:
+        for name in [name for name, item in self._items.items() if not is_kept(item)]:
+            self.close(name)
+
+    @property
+    def _bytes(self) -> int:
+        return sum(len(name) + item.text_bytes for name, item in self._items.items())

@@ -1,0 +1,185 @@
+"""Encodes Arrow batches as PostgreSQL's rows, in text or binary format. It works a column at a time."""
+
+import struct
+from collections.abc import Callable, Sequence
+from decimal import Decimal
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.standard_sql import pg_types
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
+from iotdb_cluster.apps.standard_sql.protocol.messages import FromServer, int32, string
+from iotdb_cluster.apps.standard_sql.protocol.time_texts import date_texts, interval_text, time_texts, timestamp_texts
+
+DAYS_TO_2000 = 10_957
+MICROSECONDS_TO_2000 = DAYS_TO_2000 * 86_400_000_000
+"""The binary formats count from the year 2000."""
+
+NUMERIC_BASE_DIGITS = 4
+NUMERIC_NEGATIVE = 0x4000
+NULL_LENGTH = -1
+NO_MODIFIER = -1
+COLUMNS_MAX_COUNT = 32_767
+
+_ROW_HEAD_BYTES = 6
+"""The length of the message, and the number of its columns."""
+_CELL_HEAD_BYTES = 4
+_ARRAY_SYNTAX = frozenset(b'{},"\\ \t\n\r\v\f')
+
+
+def row_description(schema: pa.Schema, are_binary: Sequence[bool]) -> bytes:
+    """The body of the message that names the columns of a result."""
+    if len(schema) > COLUMNS_MAX_COUNT:
+        text = f"the result has {len(schema)} columns, and the protocol allows {COLUMNS_MAX_COUNT}: select fewer"
+        raise PgError(SqlState.PROGRAM_LIMIT_EXCEEDED, text)
+    body = struct.pack("!H", len(schema))
+    for field, is_binary in zip(schema, are_binary, strict=True):
+        kind = pg_type_of(field.type)
+        # The zeros say that the column is of no table.
+        body += string(field.name) + struct.pack("!IhIhih", 0, 0, kind.oid, kind.size, NO_MODIFIER, is_binary)
+    return body
+
+
+def data_rows(
+    batch: pa.RecordBatch, are_binary: Sequence[bool], time_zone: str, kind: FromServer = FromServer.DATA_ROW
+) -> bytes:
+    """One whole message for each row."""
+    sizes = np.full(len(batch), _ROW_HEAD_BYTES + _CELL_HEAD_BYTES * batch.num_columns, np.int64)
+    parts = []
+    for column, is_binary in zip(batch.columns, are_binary, strict=True):
+        cells = _binary_cells(column) if is_binary else text_cells(column, time_zone)
+        lengths = pc.binary_length(cells)
+        if cells.null_count:
+            lengths = lengths.fill_null(NULL_LENGTH)
+            cells = cells.fill_null(b"")
+        numbers = lengths.to_numpy()
+        sizes += np.maximum(numbers, 0)
+        parts += [_big_endian(numbers), cells]
+    head = (kind.value, _big_endian(sizes.astype(np.int32)), struct.pack("!H", batch.num_columns))
+    rows = pc.binary_join_element_wise(*head, *parts, b"")
+    # The values of a new array lie one after the other in its last buffer. Each row has one byte for its kind.
+    joined: bytes = rows.buffers()[-1][: int(sizes.sum()) + len(batch)].to_pybytes()
+    return joined
+
+
+def text_cells(column: pa.Array, time_zone: str) -> pa.Array:
+    """Each value as the bytes of its text form."""
+    kind = pg_type_of(column.type)
+    if kind.element is not None:
+        return _array_cells(column, lambda items: _array_text(items, time_zone))
+    match kind:
+        case pg_types.BOOL:
+            texts = pc.if_else(column, "t", "f")
+        case pg_types.FLOAT4 | pg_types.FLOAT8:
+            texts = _float_texts(column)
+        case pg_types.NUMERIC:
+            return _each(column, lambda value: f"{value:f}".encode())
+        case pg_types.BYTEA:
+            return _each(column, lambda value: b"\\x" + value.hex().encode())
+        case pg_types.INTERVAL:
+            return _each(column, lambda value: interval_text(value).encode())
+        case pg_types.DATE:
+            texts = date_texts(column)
+        case pg_types.TIME:
+            texts = time_texts(column)
+        case pg_types.TIMESTAMP | pg_types.TIMESTAMPTZ:
+            texts = timestamp_texts(column, time_zone)
+        case _:
+            texts = column.cast(pa.string())
+    return texts.view(pa.binary())
+
+
+def _binary_cells(column: pa.Array) -> pa.Array:
+    kind = pg_type_of(column.type)
+    if kind.element is not None:
+        return _array_cells(column, _array_binary)
+    match kind:
+        case pg_types.BOOL:
+            return _number_cells(column.cast(pa.int8()))
+        case pg_types.INT2 | pg_types.INT4 | pg_types.INT8 | pg_types.FLOAT4 | pg_types.FLOAT8:
+            return _number_cells(column)
+        case pg_types.TIME:
+            return _number_cells(column.cast(pa.int64()))
+        case pg_types.DATE:
+            return _number_cells(_since_2000(column.cast(pa.int32()), DAYS_TO_2000))
+        case pg_types.TIMESTAMP | pg_types.TIMESTAMPTZ:
+            return _number_cells(_since_2000(column.cast(pa.int64()), MICROSECONDS_TO_2000))
+        case pg_types.NUMERIC:
+            return _each(column, _numeric_binary)
+        case pg_types.INTERVAL:
+            return _each(column, lambda value: struct.pack("!qii", value.nanoseconds // 1000, value.days, value.months))
+        case _:
+            return column.cast(pa.binary())
+
+
+def _each(column: pa.Array, encode: Callable[[Any], bytes]) -> pa.Array:
+    return pa.array([None if value is None else encode(value) for value in column.to_pylist()], pa.binary())
+
+
+def _big_endian(numbers: np.ndarray) -> pa.Array:
+    swapped = numbers.astype(numbers.dtype.newbyteorder(">"))
+    offsets = np.arange(0, swapped.nbytes + 1, swapped.itemsize, dtype=np.int32)
+    return pa.Array.from_buffers(pa.binary(), len(swapped), [None, pa.py_buffer(offsets), pa.py_buffer(swapped)])
+
+
+def _number_cells(column: pa.Array) -> pa.Array:
+    cells = _big_endian(column.fill_null(0).to_numpy())
+    return pc.if_else(column.is_valid(), cells, None) if column.null_count else cells
+
+
+def _since_2000(numbers: pa.Array, offset: int) -> pa.Array:
+    """The engine's infinities are the largest number and its negative. PostgreSQL's are the largest and the least."""
+    largest = pa.scalar(2 ** (numbers.type.bit_width - 1) - 1, numbers.type)
+    shifted = pc.subtract(numbers, pa.scalar(offset, numbers.type))
+    shifted = pc.if_else(pc.equal(numbers, largest), largest, shifted)
+    return pc.if_else(pc.equal(numbers, pc.negate(largest)), pc.bit_wise_not(largest), shifted)
+
+
+def _float_texts(column: pa.Array) -> pa.Array:
+    texts = column.cast(pa.string())
+    if pc.all(pc.is_finite(column), min_count=0).as_py():
+        return texts
+    return pc.if_else(pc.is_nan(column), "NaN", pc.replace_substring(texts, "inf", "Infinity"))
+
+
+def _numeric_binary(value: Decimal) -> bytes:
+    """The digits in base 10,000, and the place of the first one."""
+    whole, _, fraction = f"{value.copy_abs():f}".partition(".")
+    digits = "0" * (-len(whole) % NUMERIC_BASE_DIGITS) + whole
+    weight = len(digits) // NUMERIC_BASE_DIGITS - 1
+    digits += fraction + "0" * (-len(fraction) % NUMERIC_BASE_DIGITS)
+    groups = [int(digits[at : at + NUMERIC_BASE_DIGITS]) for at in range(0, len(digits), NUMERIC_BASE_DIGITS)]
+    while groups and groups[0] == 0:
+        del groups[0]
+        weight -= 1
+    sign = NUMERIC_NEGATIVE if value < 0 else 0
+    return struct.pack(f"!hhHh{len(groups)}h", len(groups), weight if groups else 0, sign, len(fraction), *groups)
+
+
+def _array_cells(column: pa.Array, encode: Callable[[pa.Array], bytes]) -> pa.Array:
+    return pa.array([encode(row.values) if row.is_valid else None for row in column], pa.binary())
+
+
+def _array_text(items: pa.Array, time_zone: str) -> bytes:
+    cells = []
+    for cell in text_cells(items, time_zone).to_pylist():
+        if cell is None:
+            cells.append(b"NULL")
+        elif cell and cell.upper() != b"NULL" and _ARRAY_SYNTAX.isdisjoint(cell):
+            cells.append(cell)
+        else:
+            cells.append(b'"' + cell.replace(b"\\", b"\\\\").replace(b'"', b'\\"') + b'"')
+    return b"{" + b",".join(cells) + b"}"
+
+
+def _array_binary(items: pa.Array) -> bytes:
+    # An empty array has no dimensions. The others have one, with its length and its first index.
+    dimensions = [struct.pack("!ii", len(items), 1)] if len(items) else []
+    head = struct.pack("!iiI", len(dimensions), items.null_count > 0, pg_type_of(items.type).oid)
+    cells = _binary_cells(items).to_pylist()
+    values = [int32(NULL_LENGTH) if cell is None else int32(len(cell)) + cell for cell in cells]
+    return b"".join([head, *dimensions, *values])

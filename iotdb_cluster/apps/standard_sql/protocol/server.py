@@ -1,0 +1,242 @@
+"""Accepts the connections of the PostgreSQL port, and serves each one in a thread of its own."""
+
+import secrets
+import select
+import socket
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import structlog
+
+from iotdb_cluster.apps.standard_sql.backends import Backend, Backends
+from iotdb_cluster.apps.standard_sql.catalog import Catalog
+from iotdb_cluster.apps.standard_sql.confinement import Rights, confine, library_paths
+from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
+from iotdb_cluster.apps.standard_sql.protocol import login
+from iotdb_cluster.apps.standard_sql.protocol.channel import Channel
+from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
+from iotdb_cluster.apps.standard_sql.protocol.limits import QueryGuard, Watchdog
+from iotdb_cluster.apps.standard_sql.protocol.messages import AUTHENTICATION_OK, FromServer, error_body, int32
+from iotdb_cluster.apps.standard_sql.protocol.requests import RequestLoop
+from iotdb_cluster.apps.standard_sql.protocol.session import SqlSession
+from iotdb_cluster.apps.standard_sql.protocol.startup import CancelRequest, LoginRequest, receive_startup
+from iotdb_cluster.client.cluster_secrets import remember_configuration
+from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.errors import Unreachable
+from iotdb_cluster.protocol.rpc.stream import Stream
+from iotdb_cluster.server.node.certificates import node_certificates
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.gateway_proof import forwarded_address
+from iotdb_cluster.types.identity import caller_ip
+from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.sql_process import ARROW_OPTION, SPILL_DIRECTORY, QueryRequest, encode_response
+
+log = structlog.get_logger()
+
+SPARE_THREADS = 64
+"""Beyond the limit of connections, these serve cancel requests and tell clients that the port is full."""
+ACCEPT_PAUSE_S = 0.1
+LINGER_S = 1.0
+"""How long a client may go on sending after a fatal error, so that it gets to read the error."""
+FAILED_LOGINS_MAX_COUNT = 3
+IDLE_S = 300.0
+
+
+class SqlServer:
+    """With `key`, it names the addresses of its clients to the node. A `landlock_version` of 0 confines nothing."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        listener: socket.socket,
+        node: NodeAddress,
+        *,
+        key: str,
+        landlock_version: int,
+        exit_process: ExitProcess = exit_process,
+    ) -> None:
+        self._settings = settings
+        self._listener = listener
+        self._node = node
+        self._key = key
+        self._landlock_version = landlock_version
+        self._libraries = library_paths()
+        own = node_certificates(settings) if settings.client_tls != "off" else None
+        self._tls = Tls.in_mode(settings.client_tls, own, verifies_callers=settings.tls_client_certificates)
+        remember_configuration(settings)
+        self._watchdog = Watchdog(settings, exit_process=exit_process)
+        self._listings = ListingCache(settings.pg_memory_limit_mb * MIB // 4)
+        self._failed_logins = FailureRun(Exit.LOGINS_FAIL, FAILED_LOGINS_MAX_COUNT, exit_process)
+        self._streams: set[Stream] = set()
+        """The connections that have a thread. Only the thread of `run` adds one."""
+        self._used_at_s = time.monotonic()
+        self._logins = threading.Semaphore(settings.pg_connection_max_count)
+        self._backends = Backends()
+        self._is_closed = False
+
+    def run(self) -> None:
+        """Accept connections until `close`, or until there has been none for `IDLE_S`."""
+        threading.Thread(target=self._watchdog.run, name="watchdog", daemon=True).start()
+        while self._wait_for_connection():
+            try:
+                connection, peer = self._listener.accept()
+            except OSError as error:
+                if not self._is_closed:
+                    log.warning("cannot_accept", service="PostgreSQL", error=str(error))
+                    time.sleep(ACCEPT_PAUSE_S)
+                continue
+            if len(self._streams) < self._settings.pg_connection_max_count + SPARE_THREADS:
+                self._streams.add(stream := Stream(connection))
+                threading.Thread(target=self._serve, args=(stream, caller_ip(peer[0])), daemon=True).start()
+            else:
+                connection.close()
+
+    def close(self) -> None:
+        """Accept no more connections. Those that exist go on."""
+        self._is_closed = True
+        self._watchdog.close()
+        Stream(self._listener).shut_down()
+
+    def answer_node(self, link: socket.socket) -> None:
+        """Serve the node's SHOW QUERIES and KILL QUERY, until it closes the link."""
+        with link, link.makefile("rb") as lines, suppress(ConnectionError):
+            for line in lines:
+                request = QueryRequest.decoded(line)
+                link.sendall(encode_response(request.number, self._backends.running(request)))
+
+    def _wait_for_connection(self) -> bool:
+        """False if the server is closed or idle. The thread that accepts decides, so no accepted connection is lost."""
+        idle_s = IDLE_S
+        poll = select.poll()
+        poll.register(self._listener, select.POLLIN)
+        while not self._is_closed:
+            left_s = idle_s if self._streams else self._used_at_s + idle_s - time.monotonic()
+            if poll.poll(max(0.0, left_s) * 1000 if idle_s else None):
+                return not self._is_closed
+            if left_s <= 0:
+                break
+        return False
+
+    def _serve(self, stream: Stream, client: str) -> None:
+        # A client may pause in the middle of a result for as long as between two fetches.
+        channel = Channel(stream, send_timeout_s=self._settings.reader_idle_ms / 1000)
+        try:
+            stream.tune()
+            request = receive_startup(channel, self._tls, time.monotonic() + self._settings.frame_timeout_ms / 1000)
+            if isinstance(request, CancelRequest):
+                self._cancel(request.key)
+            else:
+                # The node's gateway has the key, too, and names its own client.
+                self._serve_login(channel, request, forwarded_address(request.options, self._key) or client)
+        except PgError as error:
+            _send_fatal(channel, error)
+        except OSError as error:
+            log.debug("connection_lost", service="PostgreSQL", address=client, error=str(error))
+        except Exception as error:
+            log.error("unexpected_error", exc_info=error)
+            _send_fatal(channel, _unexpected(error))
+        finally:
+            stream.close()
+            self._used_at_s = time.monotonic()
+            self._streams.remove(stream)
+
+    def _cancel(self, key: bytes) -> None:
+        """As in PostgreSQL, the sender gets no response."""
+        with self._backends.holding(int.from_bytes(key[:4])) as backend:
+            if backend is not None and secrets.compare_digest(key[4:], backend.secret):
+                backend.cancel()
+
+    def _serve_login(self, channel: Channel, request: LoginRequest, client: str) -> None:
+        settings = self._settings
+
+        def warn(text: str) -> None:
+            channel.send(FromServer.NOTICE, error_body("WARNING", SqlState.WARNING, text))
+
+        with ExitStack() as held:
+            # This comes before the thread is confined, because it may load renewed certificates.
+            node_session = self._open_node_session(request, client)
+            held.callback(node_session.close)
+            if not self._landlock_version:
+                login.refuse_unconfined(request.user, settings)
+            held.enter_context(self._counted_login())
+            spill_directory = Path(settings.data_dir, SPILL_DIRECTORY)
+            with self._own_part_of_login():
+                self._confine_thread(spill_directory)
+                engine, variables = login.open_engine(
+                    node_session, request, settings, spill_directory, self._listings, held
+                )
+            channel.send(FromServer.AUTHENTICATION, int32(AUTHENTICATION_OK))
+            login.apply_options(request.options, variables, warn)
+
+            guard = QueryGuard(
+                self._watchdog, request.user, engine.interrupt, channel.stream.has_hung_up, engine.has_spilled
+            )
+            session = SqlSession(engine, variables, guard, warn)
+            held.callback(session.portals.close_all)
+            backend = Backend(
+                request.user,
+                client,
+                request.database,
+                application_name=lambda: variables["application_name"],
+                stop_step=guard.stop,
+                wake_up=channel.wake_up,
+            )
+            held.enter_context(self._backends.listing(backend))
+            engine.extension = Catalog(engine, backend, self._backends, lambda: variables.values)
+            channel.send(FromServer.BACKEND_KEY, int32(backend.pid) + backend.secret)
+            RequestLoop(channel, session, backend, settings, sends_arrow=ARROW_OPTION in request.options).run()
+
+    def _open_node_session(self, request: LoginRequest, client: str) -> InternalSession:
+        try:
+            return login.open_node_session(request, client, self._key, self._node, self._settings)
+        except PgError as error:
+            # The node runs, or this process would have ended. So its name may have got another address.
+            if isinstance(error.__cause__, Unreachable):
+                self._failed_logins.note_failure()
+            raise
+
+    @contextmanager
+    def _own_part_of_login(self) -> Iterator[None]:
+        """Counts the failures of the process itself. The password was right, so no stranger can cause them."""
+        try:
+            yield
+        except PgError:
+            raise
+        except Exception as error:
+            log.error("unexpected_error", exc_info=error)
+            self._failed_logins.note_failure()
+            raise _unexpected(error) from error
+        self._failed_logins.note_success()
+
+    @contextmanager
+    def _counted_login(self) -> Iterator[None]:
+        if not self._logins.acquire(blocking=False):
+            limit = f"{self._settings.pg_connection_max_count} connections (pg_connection_max_count)"
+            raise PgError(SqlState.TOO_MANY_CONNECTIONS, f"this port has reached its limit of {limit}: try again later")
+        try:
+            yield
+        finally:
+            self._logins.release()
+
+    def _confine_thread(self, spill_directory: Path) -> None:
+        """The thread and its engine lose the process's right to read the directories of the certificates."""
+        rights = Rights(self._libraries, (spill_directory,), self._node.port)
+        confine(rights, self._landlock_version)
+
+
+def _unexpected(error: Exception) -> PgError:
+    text = f"the connection failed with {type(error).__name__}: see log/standard_sql.log of the node"
+    return PgError(SqlState.INTERNAL_ERROR, text)
+
+
+def _send_fatal(channel: Channel, error: PgError) -> None:
+    with suppress(OSError):  # The client has left already.
+        channel.send(FromServer.ERROR, error_body("FATAL", error.state, error.message))
+        channel.flush()
+        channel.stream.linger(time.monotonic() + LINGER_S)

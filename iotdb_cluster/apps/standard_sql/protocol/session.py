@@ -1,0 +1,234 @@
+"""The state of one logged-in connection, and what each statement does to it. It knows nothing of messages."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import assert_never
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.standard_sql.catalog.catalog import reads_only_catalog
+from iotdb_cluster.apps.standard_sql.engine import Engine, Parameter, Query, Rows, parse
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
+from iotdb_cluster.apps.standard_sql.protocol import commands
+from iotdb_cluster.apps.standard_sql.protocol.command_parser import parse_statement
+from iotdb_cluster.apps.standard_sql.protocol.commands import Statement
+from iotdb_cluster.apps.standard_sql.protocol.limits import QueryGuard
+from iotdb_cluster.apps.standard_sql.protocol.portals import (
+    PORTALS,
+    STATEMENTS,
+    Outcome,
+    Portal,
+    Prepared,
+    Registry,
+    RowStream,
+)
+from iotdb_cluster.apps.standard_sql.protocol.transaction import Status, Transaction
+from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
+
+LIGHT_TEXT_MAX_CHARACTERS = 4_000
+"""A statement up to this length is quick to parse."""
+
+_NO_SNAPSHOT = "this port has no snapshots: as with READ COMMITTED, each statement sees the newest data"
+
+
+class SqlSession:
+    """All methods raise `PgError`. `warn` sends a warning to the client."""
+
+    def __init__(self, engine: Engine, variables: Variables, guard: QueryGuard, warn: Callable[[str], None]) -> None:
+        self._engine = engine
+        self._warn = warn
+        self.variables = variables
+        self.guard = guard
+        self.transaction = Transaction(variables)
+        self.statements: Registry[Prepared] = Registry(STATEMENTS)
+        self.portals: Registry[Portal] = Registry(PORTALS)
+        self._ends_with_set_local = False
+        """True if the last statement of this request so far is SET LOCAL, which then has no effect."""
+
+    def parse(self, text: str) -> Statement:
+        """Only queries wait for a place, so a client can end its transaction while the port is busy."""
+
+        def parse_query(query: str) -> Query:
+            with self.guard.step(is_light=len(query) <= LIGHT_TEXT_MAX_CHARACTERS):
+                return parse(query)
+
+        return parse_statement(text, parse_query)
+
+    def describe(self, prepared: Prepared) -> pa.Schema | None:
+        """The columns of a statement, if it returns rows. This also settles its parameter types, and reads no data."""
+        statement = prepared.statement
+        self._refuse_if_failed(statement)
+        if query := query_in(statement):
+            declared = prepared.parameter_types
+            with self.guard.step(is_light=reads_only_catalog(query.tree)):
+                description = self._engine.describe(query, [kind and kind.arrow for kind in declared])
+            inferred = map(pg_type_of, description.parameters)
+            prepared.parameter_types[: len(description.parameters)] = [
+                kind or found for kind, found in zip(declared, inferred, strict=False)
+            ]
+            return description.schema if statement is query else None
+        if isinstance(statement, commands.Show):
+            return self._shown(statement.name).schema
+        if isinstance(statement, commands.Fetch) and not statement.only_moves:
+            return self._cursor_rows(statement.name).schema
+        return None
+
+    def columns_of(self, portal: Portal) -> pa.Schema | None:
+        """A query starts for this, so that it is translated only once. A command must not run before its time."""
+        if isinstance(portal.prepared.statement, commands.CopyOut):
+            return None
+        if portal.outcome is None and not isinstance(portal.prepared.statement, Query):
+            return self.describe(portal.prepared)
+        rows = self.start(portal).rows
+        return None if rows is None else rows.schema
+
+    def start(self, portal: Portal) -> Outcome:
+        """Run the statement of a portal, unless it has started before."""
+        statement = portal.prepared.statement
+        assert statement is not None
+        self._refuse_if_failed(statement)
+        if portal.outcome is None:
+            portal.outcome = self._run(statement, portal)
+            self._ends_with_set_local = isinstance(statement, commands.Set) and statement.is_local
+        return portal.outcome
+
+    def end_request(self) -> None:
+        """Outside a transaction, each request of the client is one of its own."""
+        if self.transaction.status == Status.IDLE:
+            if self._ends_with_set_local:
+                self._warn("SET LOCAL can only be used in transaction blocks")
+            self.transaction.end(commits=True)
+            self._close_unheld_portals()
+        self._ends_with_set_local = False
+
+    def _refuse_if_failed(self, statement: Statement | None) -> None:
+        ends_failure = isinstance(statement, commands.Commit | commands.Rollback | commands.RollbackTo)
+        if self.transaction.status == Status.FAILED and not ends_failure:
+            text = "current transaction is aborted, commands ignored until end of transaction block"
+            raise PgError(SqlState.IN_FAILED_SQL_TRANSACTION, text)
+
+    def _run(self, statement: Statement, portal: Portal) -> Outcome:
+        if isinstance(statement, Query):
+            return self._query(statement, portal.parameters)
+        if isinstance(statement, commands.Transactional):
+            return Outcome(self._change_transaction(statement))
+        match statement:
+            case commands.Set(name, values, is_local):
+                self.transaction.set_variable(name, values, is_local=is_local)
+                return Outcome("SET")
+            case commands.Reset(name):
+                if name is None:
+                    self.transaction.reset_variables()
+                else:
+                    self.transaction.set_variable(name, None, is_local=False)
+                return Outcome("RESET")
+            case commands.Show(name):
+                return Outcome("SHOW", RowStream.of(self._shown(name)))
+            case commands.Declare():
+                self._declare(statement, portal)
+                return Outcome("DECLARE CURSOR")
+            case commands.Fetch(name, count, only_moves):
+                rows = self._cursor_rows(name)
+                if only_moves:
+                    return Outcome(f"MOVE {sum(map(len, rows.take(count)))}")
+                return Outcome("FETCH {}", RowStream(rows.schema, rows.take(count)))
+            case commands.CopyOut(query):
+                return self._query(query, ())._replace(tag="COPY {}")
+            case commands.Close(name):
+                self.portals.close_named(name)
+                return Outcome("CLOSE CURSOR" if name else "CLOSE CURSOR ALL")
+            case commands.Deallocate(name):
+                self.statements.close_named(name)
+                return Outcome("DEALLOCATE" if name else "DEALLOCATE ALL")
+            case commands.DiscardAll():
+                self.portals.close_all()
+                self.statements.close_all()
+                self.transaction.reset_variables()
+                return Outcome("DISCARD ALL")
+            case commands.NoEffect(tag):
+                return Outcome(tag)
+            case _:
+                assert_never(statement)
+
+    def _query(self, query: Query, parameters: Sequence[Parameter]) -> Outcome:
+        is_light = reads_only_catalog(query.tree)
+        with self.guard.step(is_light=is_light):
+            rows = self._engine.execute(query, parameters)
+        return Outcome("SELECT {}", RowStream(rows.schema, self._guarded_batches(rows, is_light=is_light), rows.close))
+
+    def _guarded_batches(self, rows: Rows, *, is_light: bool) -> Iterator[pa.RecordBatch]:
+        with rows:
+            batches = iter(rows)
+            while True:
+                with self.guard.step(is_light=is_light):
+                    batch = next(batches, None)
+                if batch is None:
+                    return
+                yield batch
+
+    def _change_transaction(self, command: commands.Transactional) -> str:
+        """Returns the tag of the command."""
+        match command:
+            case commands.Begin(wants_snapshot) | commands.SetTransaction(wants_snapshot):
+                if wants_snapshot:
+                    self._warn(_NO_SNAPSHOT)
+                if isinstance(command, commands.SetTransaction):
+                    return "SET"
+                self.transaction.begin()
+                return "BEGIN"
+            case commands.Commit() | commands.Rollback():
+                commits = isinstance(command, commands.Commit) and self.transaction.status != Status.FAILED
+                self.transaction.end(commits=commits)
+                self._close_unheld_portals()
+                return "COMMIT" if commits else "ROLLBACK"
+            case commands.Savepoint(name):
+                self.transaction.add_savepoint(name)
+                return "SAVEPOINT"
+            case commands.Release(name):
+                self.transaction.release(name)
+                return "RELEASE"
+            case commands.RollbackTo(name):
+                self.transaction.roll_back_to(name)
+                return "ROLLBACK"
+            case _:
+                assert_never(command)
+
+    def _close_unheld_portals(self) -> None:
+        self.portals.close_all(is_kept=lambda portal: portal.is_held)
+
+    def _shown(self, name: str | None) -> pa.Table:
+        if name is not None:
+            return pa.table({name: [self.variables[name]]})
+        names = sorted(self.variables.values)
+        return pa.table({"name": names, "setting": [self.variables[each] for each in names]})
+
+    def _declare(self, command: commands.Declare, declaration: Portal) -> None:
+        if not command.is_held:
+            self.transaction.require_open("DECLARE CURSOR")
+        cursor = Portal(
+            Prepared(command.query, [], 0),
+            declaration.parameters,
+            are_binary=[command.is_binary],
+            text_bytes=declaration.text_bytes,
+            is_held=command.is_held,
+        )
+        self.portals.add(command.name, cursor)
+        try:
+            self.start(cursor)
+        except PgError:
+            self.portals.close(command.name)
+            raise
+
+    def _cursor_rows(self, name: str) -> RowStream:
+        portal = self.portals[name]
+        rows = self.start(portal).rows if isinstance(portal.prepared.statement, Query) else None
+        if rows is None:
+            raise PgError(SqlState.INVALID_CURSOR_NAME, f'portal "{name}" is no cursor')
+        return rows
+
+
+def query_in(statement: Statement | None) -> Query | None:
+    """The part of a statement that may have parameters."""
+    if isinstance(statement, commands.Declare):
+        return statement.query
+    return statement if isinstance(statement, Query) else None

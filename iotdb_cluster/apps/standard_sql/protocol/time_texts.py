@@ -1,0 +1,125 @@
+"""Dates, times and intervals as PostgreSQL writes them with the styles `ISO` and `postgres`."""
+
+from datetime import UTC, datetime, timedelta, tzinfo
+from zoneinfo import ZoneInfo
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.posix_zones import fixed_zone
+
+SECOND_US = 1_000_000
+DAY_S = 86_400
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_FIRST_DAY, _LAST_DAY = -719_162, 2_932_896
+"""The years 1 to 9999, in days since 1970."""
+
+
+def date_texts(dates: pa.Array) -> pa.Array:
+    days = dates.cast(pa.int32())
+    finite = _finite(days, per_day=1)
+    return _with_infinities(finite.cast(pa.date32()).cast(pa.string()), days)
+
+
+def time_texts(times: pa.Array) -> pa.Array:
+    return _without_trailing_zeros(times.cast(pa.string()))
+
+
+def timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
+    """Times with a zone are shown in `time_zone`, with their offset."""
+    # The rows of many devices repeat their times.
+    encoded = times.dictionary_encode()
+    return _distinct_timestamp_texts(encoded.dictionary, time_zone).take(encoded.indices)
+
+
+def _distinct_timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
+    numbers = times.cast(pa.int64())
+    finite = _finite(numbers, per_day=DAY_S * SECOND_US)
+    if times.type.tz is None:
+        return _with_infinities(_clock_texts(finite), numbers)
+    if time_zone == "UTC":
+        return _with_infinities(pc.binary_join_element_wise(_clock_texts(finite), "+00", ""), numbers)
+    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, fixed_zone(time_zone) or ZoneInfo(time_zone))
+    distinct, positions = np.unique(offsets_s, return_inverse=True)
+    suffixes = pa.array(map(_offset_text, distinct.tolist()), pa.string()).take(positions)
+    local = _clock_texts(pc.add(finite, offsets_s * SECOND_US))
+    return _with_infinities(pc.binary_join_element_wise(local, suffixes, ""), numbers)
+
+
+def interval_text(value: pa.MonthDayNano) -> str:
+    years = int(value.months / 12)
+    parts = []
+    follows_negative = False
+    for count, unit in ((years, "year"), (value.months - 12 * years, "mon"), (value.days, "day")):
+        if count:
+            sign = "+" if follows_negative and count > 0 else ""
+            parts.append(f"{sign}{count} {unit}{'' if count == 1 else 's'}")
+            follows_negative = count < 0
+    if value.nanoseconds or not parts:
+        seconds, microseconds = divmod(abs(value.nanoseconds) // 1000, SECOND_US)
+        sign = "-" if value.nanoseconds < 0 else "+" if follows_negative else ""
+        fraction = f".{microseconds:06}".rstrip("0") if microseconds else ""
+        parts.append(f"{sign}{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}{fraction}")
+    return " ".join(parts)
+
+
+def _is_infinite(numbers: pa.Array) -> pa.Array:
+    """The engine's infinities are the largest number and its negative."""
+    return pc.equal(pc.abs(numbers), 2 ** (numbers.type.bit_width - 1) - 1)
+
+
+def _finite(numbers: pa.Array, *, per_day: int) -> pa.Array:
+    """Replace infinities by nulls. Raises `PgError` for years that have no four digits."""
+    if _have_usual_years(numbers, per_day=per_day):
+        return numbers
+    finite = pc.if_else(_is_infinite(numbers), None, numbers)
+    if not _have_usual_years(finite, per_day=per_day):
+        text = "a time is outside the years 1 to 9999: exclude it with WHERE, or select extract(epoch FROM time)"
+        raise PgError(SqlState.DATETIME_FIELD_OVERFLOW, text)
+    return finite
+
+
+def _have_usual_years(numbers: pa.Array, *, per_day: int) -> bool:
+    bounds = pc.min_max(numbers).as_py()
+    return bounds["min"] is None or _FIRST_DAY <= bounds["min"] // per_day <= bounds["max"] // per_day <= _LAST_DAY
+
+
+def _with_infinities(texts: pa.Array, numbers: pa.Array) -> pa.Array:
+    if texts.null_count == numbers.null_count:
+        return texts
+    return pc.if_else(_is_infinite(numbers), pc.if_else(pc.greater(numbers, 0), "infinity", "-infinity"), texts)
+
+
+def _clock_texts(microseconds: pa.Array) -> pa.Array:
+    return _without_trailing_zeros(microseconds.cast(pa.timestamp("us")).cast(pa.string()))
+
+
+def _without_trailing_zeros(texts: pa.Array) -> pa.Array:
+    """Arrow writes six decimals. The point stops the first step from taking zeros of the seconds."""
+    return pc.ascii_rtrim(pc.ascii_rtrim(texts, "0"), ".")
+
+
+def _offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:
+    """The zone's offset at each time. Only on a day with a clock change is it looked up for each of them."""
+
+    def offset_s(second: int) -> int:
+        # In some zones, the first and the last day reach into years that Python does not have.
+        second = min(max(second, (_FIRST_DAY + 1) * DAY_S), _LAST_DAY * DAY_S - 1)
+        offset = (_EPOCH + timedelta(seconds=second)).astimezone(zone).utcoffset()
+        return int(offset.total_seconds()) if offset else 0
+
+    days, positions = np.unique(seconds // DAY_S, return_inverse=True)
+    at_start = np.array([offset_s(day * DAY_S) for day in days.tolist()], np.int64)
+    at_end = np.array([offset_s((day + 1) * DAY_S) for day in days.tolist()], np.int64)
+    offsets: np.ndarray = at_start[positions]
+    is_uncertain = (at_start != at_end)[positions]
+    offsets[is_uncertain] = [offset_s(second) for second in seconds[is_uncertain].tolist()]
+    return offsets
+
+
+def _offset_text(offset_s: int) -> str:
+    hours, rest = divmod(abs(offset_s), 3600)
+    text = f"{'-' if offset_s < 0 else '+'}{hours:02}:{rest // 60:02}:{rest % 60:02}"
+    return text.removesuffix(":00").removesuffix(":00")

@@ -1,0 +1,96 @@
+"""Splits SQL text into statements and tokens, as far as the commands of a session need it."""
+
+import re
+from collections.abc import Iterator
+from enum import Enum
+from typing import NamedTuple
+
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+_TOKEN = re.compile(
+    r"""
+      (?P<space>  \s++ | --[^\n\r]*+ )
+    | (?P<escaped>  [eE]'(?:[^'\\]++|\\.|'')*+' )
+    | (?P<string>  '(?:[^']++|'')*+' )
+    | (?P<quoted>  "(?:[^"]++|"")*+" )
+    | (?P<dollars>  \$(?:[^\W\d]\w*+)?\$ )
+    | (?P<word>  [^\W\d][\w$]*+ )
+    | (?P<number>  [-+]?[0-9]++(?:\.[0-9]*+)? )
+    | (?P<comment>  /\* )
+    | (?P<open_quote>  ['"] )
+    | (?P<symbol>  . )
+    """,
+    re.VERBOSE | re.DOTALL,
+)
+_COMMENT_MARK = re.compile(r"/\*|\*/")
+
+
+class Kind(Enum):
+    WORD = "a keyword or a name, in lower case"
+    QUOTED = "a name in double quotes"
+    STRING = "a string"
+    NUMBER = "a number"
+    SYMBOL = "any other character"
+
+
+class Token(NamedTuple):
+    kind: Kind
+    value: str
+    """Without quotes."""
+    start: int
+    end: int
+
+
+def split_statements(text: str) -> list[str]:
+    """The statements between semicolons, without the empty ones. Raises `PgError` for a quote that never ends."""
+    statements = []
+    start, end = None, 0
+    for token in tokens_of(text):
+        if token.kind != Kind.SYMBOL or token.value != ";":
+            start, end = token.start if start is None else start, token.end
+        elif start is not None:
+            statements.append(text[start:end])
+            start = None
+    return statements if start is None else [*statements, text[start:end]]
+
+
+def tokens_of(text: str) -> Iterator[Token]:
+    at = 0
+    while match := _TOKEN.match(text, at):
+        start, at, found = match.start(), match.end(), match[0]
+        match match.lastgroup:
+            case "word":
+                yield Token(Kind.WORD, found.lower(), start, at)
+            case "quoted":
+                yield Token(Kind.QUOTED, found[1:-1].replace('""', '"'), start, at)
+            case "string":
+                yield Token(Kind.STRING, found[1:-1].replace("''", "'"), start, at)
+            case "escaped":
+                yield Token(Kind.STRING, re.sub(r"\\(.)|'(')", r"\1\2", found[2:-1]), start, at)
+            case "dollars":
+                if (closing := text.find(found, at)) < 0:
+                    raise _unterminated("string", text, start)
+                content, at = text[at:closing], closing + len(found)
+                yield Token(Kind.STRING, content, start, at)
+            case "number":
+                yield Token(Kind.NUMBER, found, start, at)
+            case "symbol":
+                yield Token(Kind.SYMBOL, found, start, at)
+            case "comment":
+                at = _end_of_comment(text, start)
+            case "open_quote":
+                raise _unterminated("string" if found == "'" else "name", text, start)
+
+
+def _end_of_comment(text: str, start: int) -> int:
+    """PostgreSQL's comments nest."""
+    depth = 0
+    for mark in _COMMENT_MARK.finditer(text, start):
+        depth += 1 if mark[0] == "/*" else -1
+        if depth == 0:
+            return mark.end()
+    raise _unterminated("comment", text, start)
+
+
+def _unterminated(what: str, text: str, start: int) -> PgError:
+    return PgError(SqlState.SYNTAX_ERROR, f"unterminated {what} at or near {text[start : start + 40]}")

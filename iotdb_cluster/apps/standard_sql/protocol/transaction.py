@@ -1,0 +1,89 @@
+"""The transaction of a session. Nothing is written, so it only decides how long variables and cursors last."""
+
+from collections.abc import Mapping, Sequence
+from enum import Enum
+from typing import NamedTuple
+
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
+
+SAVEPOINTS_MAX_COUNT = 1_000
+
+
+class Status(bytes, Enum):
+    """The values are those of the message ReadyForQuery."""
+
+    IDLE = b"I"
+    OPEN = b"T"
+    FAILED = b"E"
+
+
+class _Savepoint(NamedTuple):
+    name: str | None
+    """None for the start of the transaction."""
+    values: Mapping[str, str]
+    lasting: Mapping[str, str]
+
+
+class Transaction:
+    def __init__(self, variables: Variables) -> None:
+        self.status = Status.IDLE
+        self._variables = variables
+        self._savepoints: list[_Savepoint] = []
+        self._lasting = variables.values
+        """The variables as they will be after a commit, which undoes SET LOCAL."""
+
+    def begin(self) -> None:
+        if self.status == Status.IDLE:
+            self.status = Status.OPEN
+            self._savepoints = [_Savepoint(None, self._variables.values, self._lasting)]
+
+    def fail(self) -> None:
+        """After an error, only a rollback is accepted."""
+        if self.status == Status.OPEN:
+            self.status = Status.FAILED
+
+    def end(self, *, commits: bool) -> None:
+        """End the transaction. Without BEGIN, the statements of one request are a transaction, too."""
+        if self._savepoints and not commits:
+            self._lasting = self._savepoints[0].lasting
+        self._variables.restore(self._lasting)
+        self.status, self._savepoints = Status.IDLE, []
+
+    def set_variable(self, name: str, values: Sequence[str] | None, *, is_local: bool) -> None:
+        self._variables.set(name, values)
+        if not is_local:
+            self._lasting = {**self._lasting, name: self._variables[name]}
+
+    def reset_variables(self) -> None:
+        self._variables.reset_all()
+        self._lasting = self._variables.values
+
+    def add_savepoint(self, name: str) -> None:
+        self.require_open("SAVEPOINT")
+        if len(self._savepoints) > SAVEPOINTS_MAX_COUNT:
+            text = f"the transaction has {SAVEPOINTS_MAX_COUNT} savepoints: release some, or end it"
+            raise PgError(SqlState.PROGRAM_LIMIT_EXCEEDED, text)
+        self._savepoints.append(_Savepoint(name, self._variables.values, self._lasting))
+
+    def release(self, name: str) -> None:
+        self.require_open("RELEASE SAVEPOINT")
+        del self._savepoints[self._position_of(name) :]
+
+    def roll_back_to(self, name: str) -> None:
+        self.require_open("ROLLBACK TO SAVEPOINT")
+        del self._savepoints[self._position_of(name) + 1 :]
+        self._variables.restore(self._savepoints[-1].values)
+        self.status, self._lasting = Status.OPEN, self._savepoints[-1].lasting
+
+    def require_open(self, command: str) -> None:
+        if self.status == Status.IDLE:
+            text = f"{command} can only be used in a transaction: run BEGIN first"
+            raise PgError(SqlState.NO_ACTIVE_SQL_TRANSACTION, text)
+
+    def _position_of(self, name: str) -> int:
+        """The newest savepoint with a name hides the older ones."""
+        positions = [at for at, savepoint in enumerate(self._savepoints) if savepoint.name == name]
+        if not positions:
+            raise PgError(SqlState.INVALID_SAVEPOINT_SPECIFICATION, f'savepoint "{name}" does not exist')
+        return positions[-1]

@@ -1,0 +1,200 @@
+"""The variables of a session, which SET changes and SHOW returns. PostgreSQL calls them run-time parameters."""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from iotdb_cluster.apps.standard_sql.catalog.names import quoted_name
+from iotdb_cluster.apps.standard_sql.engine import Engine
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.protocol.tokens import Kind, tokens_of
+
+VALUE_MAX_CHARACTERS = 10_000
+
+_FIXED = {
+    "server_version": "14.0",
+    "server_version_num": "140000",
+    "server_encoding": "UTF8",
+    "integer_datetimes": "on",
+    "is_superuser": "off",
+    "in_hot_standby": "off",
+    "lc_collate": "C",
+    "lc_ctype": "C",
+    "max_identifier_length": "63",
+    "max_index_keys": "32",
+    "transaction_isolation": "read committed",
+}
+
+
+class _OneValue(NamedTuple):
+    """A variable that would change results, and of whose values only one is supported."""
+
+    value: str
+    spellings: str
+    """A regular expression for the values that mean the same."""
+
+
+_ONE_VALUE = {
+    "client_encoding": _OneValue("UTF8", "utf-?8|unicode|sql_ascii"),
+    "datestyle": _OneValue("ISO, MDY", r"iso(\s*,\s*(mdy|ymd|dmy))?"),
+    "intervalstyle": _OneValue("postgres", "postgres"),
+    "standard_conforming_strings": _OneValue("on", "on|true"),
+    "bytea_output": _OneValue("hex", "hex"),
+    "role": _OneValue("none", "none"),
+}
+
+_WITHOUT_EFFECT = {
+    "application_name": "",
+    "client_min_messages": "notice",
+    "default_table_access_method": "heap",
+    "default_transaction_isolation": "read committed",
+    # Drivers refuse a server that says "on" unless they are told otherwise.
+    "default_transaction_read_only": "off",
+    "transaction_read_only": "off",
+    "escape_string_warning": "on",
+    "extra_float_digits": "1",
+    "geqo": "on",
+    "idle_in_transaction_session_timeout": "0",
+    "idle_session_timeout": "0",
+    "jit": "off",
+    "lc_messages": "C",
+    "lc_monetary": "C",
+    "lock_timeout": "0",
+    "row_security": "on",
+    "synchronous_commit": "on",
+    "work_mem": "4MB",
+}
+"""Tools set these by themselves."""
+
+REPORTED = (
+    *("server_version", "server_encoding", "client_encoding", "DateStyle", "IntervalStyle", "TimeZone"),
+    *("integer_datetimes", "standard_conforming_strings", "application_name", "is_superuser", "session_authorization"),
+    *("default_transaction_read_only", "in_hot_standby"),
+)
+"""The client is told when these change."""
+
+_UNITS_MS = {"": 1, "ms": 1, "s": 1_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
+_BOOLEANS = dict.fromkeys(("on", "true", "yes", "1"), "on") | dict.fromkeys(("off", "false", "no", "0"), "off")
+_POSIX_ZONE = re.compile(r"(?i)(GMT|UTC)?([-+]?)([0-9]{1,2})(:00)?")
+
+
+class _LoginPath(str):
+    """The search path that the login has made. Unlike an equal one from SET, its order is not the user's choice."""
+
+
+class Variables:
+    """Keeps the engine's time zone, search path and pushdown equal to their variables. Names are in lower case."""
+
+    def __init__(self, engine: Engine, user: str, search_path: Sequence[str]) -> None:
+        self._engine = engine
+        self._fixed = {**_FIXED, "session_authorization": user}
+        self._checks: dict[str, Callable[[str], str]] = {
+            "timezone": self._checked_time_zone,
+            "search_path": _checked_search_path,
+            "statement_timeout": _checked_timeout,
+            "pushdown": _checked_boolean,
+        }
+        self._defaults = {
+            **self._fixed,
+            **{name: only.value for name, only in _ONE_VALUE.items()},
+            **_WITHOUT_EFFECT,
+            "timezone": "UTC",
+            "search_path": _LoginPath(", ".join(map(quoted_name, search_path))),
+            "statement_timeout": "0",
+            "pushdown": "on",
+        }
+        self.values: Mapping[str, str] = {}
+        """Never changed in place, so a transaction can keep it for its rollback."""
+        self.restore(self._defaults)
+
+    def __getitem__(self, name: str) -> str:
+        if name not in self.values:
+            text = f'unrecognized configuration parameter "{name}": SHOW ALL lists those that exist'
+            raise PgError(SqlState.UNDEFINED_OBJECT, text)
+        return self.values[name]
+
+    @property
+    def statement_timeout_ms(self) -> int:
+        """0 if there is none."""
+        return _milliseconds(self.values["statement_timeout"])
+
+    def set(self, name: str, values: Sequence[str] | None) -> None:
+        """Without `values`, the variable gets its default. Raises `PgError`."""
+        current = self[name]
+        if values is None:
+            value = self._defaults[name]
+        else:
+            value = self._checked(name, ", ".join(map(quoted_name, values) if name == "search_path" else values))
+        if value != current or name == "search_path":
+            self.restore({**self.values, name: value})
+
+    def set_default(self, name: str, value: str) -> None:
+        """Apply an option of the startup message. Raises `PgError`."""
+        self[name]
+        self._defaults = {**self._defaults, name: self._checked(name, value)}
+        self.reset_all()
+
+    def reset_all(self) -> None:
+        self.restore(self._defaults)
+
+    def restore(self, values: Mapping[str, str]) -> None:
+        if values is self.values:
+            return
+        self.values = values
+        self._engine.time_zone = values["timezone"]
+        self._engine.search_path = _names_in(values["search_path"])
+        self._engine.has_chosen_path = not isinstance(values["search_path"], _LoginPath)
+        self._engine.pushdown = values["pushdown"] == "on"
+
+    def _checked(self, name: str, value: str) -> str:
+        """The value as SHOW returns it."""
+        if len(value) > VALUE_MAX_CHARACTERS:
+            raise _invalid(value, f"it has more than {VALUE_MAX_CHARACTERS} characters")
+        if name in self._fixed and value != self._fixed[name]:
+            raise PgError(SqlState.CANT_CHANGE_RUNTIME_PARAM, f'parameter "{name}" cannot be changed')
+        if only := _ONE_VALUE.get(name):
+            if not re.fullmatch(only.spellings, value.strip("'"), re.IGNORECASE):
+                text = f'"{name}" cannot be "{value}": this port only supports "{only.value}"'
+                raise PgError(SqlState.FEATURE_NOT_SUPPORTED, text)
+            return only.value
+        return self._checks.get(name, str)(value)
+
+    def _checked_time_zone(self, value: str) -> str:
+        """The engine knows zones by their names. Whole hours have names, too."""
+        if offset := _POSIX_ZONE.fullmatch(value):
+            prefix, sign, hours, minutes = offset.groups()
+            # In PostgreSQL, a plain number counts to the east. The other forms count to the west, as the names do.
+            is_east = (sign == "-") if prefix or minutes else (sign != "-")
+            value = f"Etc/GMT{'-' if is_east else '+'}{int(hours)}"
+        self._engine.time_zone = value
+        return self._engine.time_zone
+
+
+def _checked_search_path(value: str) -> str:
+    return ", ".join(map(quoted_name, _names_in(value)))
+
+
+def _names_in(search_path: str) -> list[str]:
+    return [token.value for token in tokens_of(search_path) if token.kind != Kind.SYMBOL]
+
+
+def _checked_timeout(value: str) -> str:
+    milliseconds = _milliseconds(value)
+    return f"{milliseconds}ms" if milliseconds else "0"
+
+
+def _milliseconds(value: str) -> int:
+    match = re.fullmatch(r"\s*([0-9]{1,10})\s*([a-z]*)\s*", value)
+    if match is None or match[2] not in _UNITS_MS:
+        raise _invalid(value, "use milliseconds, or a whole number with ms, s, min, h or d")
+    return int(match[1]) * _UNITS_MS[match[2]]
+
+
+def _checked_boolean(value: str) -> str:
+    if value.lower() not in _BOOLEANS:
+        raise _invalid(value, "use on or off")
+    return _BOOLEANS[value.lower()]
+
+
+def _invalid(value: str, advice: str) -> PgError:
+    return PgError(SqlState.INVALID_PARAMETER_VALUE, f'invalid value "{value[:40]}": {advice}')

@@ -1,0 +1,166 @@
+"""Judges whether the disk of this node is slow (docs/internals/consensus.md, "Slow disks").
+
+A disk is slow only in comparison with a majority. If all disks are slow, another leader would gain nothing.
+"""
+
+from collections import deque
+from collections.abc import Sequence
+from statistics import median_low
+from typing import NamedTuple
+
+from iotdb_cluster.cluster.replication.sync_times import Syncs
+from iotdb_cluster.types.links import DiskSpeed
+
+MINUTE_MS = 60_000
+
+FAR_SLOWER = 5
+"""A slow disk takes at least so many times as long as those of a majority."""
+SLOW_MS = 100
+"""Faster syncs never count as slow. A busy process adds dozens of milliseconds to what it measures."""
+USUAL_ROUNDS = 3
+USUAL_MAX_AGE_MS = 30_000
+"""The usual time of a sync is the median of the last `USUAL_ROUNDS` rounds with syncs, unless these are older."""
+
+STALL_MS = 500
+STALL_COUNT = 3
+STALL_WINDOW_MS = 10 * MINUTE_MS
+"""A disk stalls again and again if `STALL_COUNT` syncs within this time take `STALL_MS`. A VM snapshot causes two."""
+STALL_PERIOD_MS = 5_000
+"""All long syncs in one such period are one stall."""
+STALL_CALM_MS = MINUTE_MS
+"""After any stall, a node gets no group back for so long, because the next one may follow."""
+
+CONFIRMING_ROUNDS = 8
+"""If all disks become slow together, the other nodes have said so within this time, even those that were idle."""
+STALL_ROUNDS = 2 * CONFIRMING_ROUNDS
+"""A stall counts against the disk for so many rounds."""
+DOUBT_MS = 15_000
+"""One slow sync makes all nodes measure for so long. After a stall, they do so for `STALL_WINDOW_MS`."""
+
+FIRST_HOLD_MS = 3 * MINUTE_MS
+"""A slow disk must be well for so long before its node leads again. Each relapse doubles the time."""
+LONGEST_HOLD_MS = 32 * FIRST_HOLD_MS
+FORGIVEN_MS = 6 * 60 * MINUTE_MS
+"""After so long without trouble, a slow disk is no relapse. So the time does not grow with a nightly backup."""
+
+
+class Evidence(NamedTuple):
+    """A comparison in which this disk was far slower than a majority."""
+
+    own_ms: int
+    others_ms: int
+    """The slowest of that majority."""
+    are_stalls: bool
+    """The figures are those of stalls, not of usual syncs."""
+
+
+class Verdict(NamedTuple):
+    """The disk counts as slow until `hold_ms` after `at_ms`, the time of the last evidence."""
+
+    evidence: Evidence
+    at_ms: int
+    hold_ms: int
+
+
+class DiskJudge:
+    """It gets the syncs of each round of probes, and the speeds that the other nodes have reported."""
+
+    def __init__(self) -> None:
+        self._means: deque[tuple[int, int]] = deque(maxlen=USUAL_ROUNDS)
+        """The time and the mean sync of the last rounds that had syncs."""
+        self._longest_ms: dict[int, int] = {}
+        """The longest sync of each period in the window of stalls, by the number of the period."""
+        self._stall_rounds_left = 0
+        self._calm_at_ms = 0
+        self._doubt_until_ms = 0
+        self._bad_rounds = 0
+        self._last_verdict: Verdict | None = None
+        self.verdict: Verdict | None = None
+        """Set while the disk counts as slow. For any thread."""
+
+    def note(self, syncs: Syncs, now_ms: int, *, is_trial: bool = False) -> None:
+        """Take the syncs of a round. A trial raises no doubt, or an idle cluster would test slow disks for ever."""
+        if syncs.mean_ms is not None:
+            self._means.append((now_ms, syncs.mean_ms))
+        self._note_longest(syncs.longest_ms, now_ms)
+        is_stall = syncs.longest_ms >= STALL_MS
+        self._stall_rounds_left = STALL_ROUNDS if is_stall else max(0, self._stall_rounds_left - 1)
+        if is_stall:
+            self._calm_at_ms = now_ms + STALL_CALM_MS
+        if syncs.longest_ms >= SLOW_MS and not is_trial:
+            self._doubt_until_ms = max(self._doubt_until_ms, now_ms + (STALL_WINDOW_MS if is_stall else DOUBT_MS))
+
+    def _note_longest(self, longest_ms: int, now_ms: int) -> None:
+        period, oldest = now_ms // STALL_PERIOD_MS, (now_ms - STALL_WINDOW_MS) // STALL_PERIOD_MS
+        self._longest_ms = {each: ms for each, ms in self._longest_ms.items() if each >= oldest}
+        if longest_ms * FAR_SLOWER >= STALL_MS:
+            self._longest_ms[period] = max(longest_ms, self._longest_ms.get(period, 0))
+
+    def has_just_stalled(self, now_ms: int) -> bool:
+        return now_ms < self._calm_at_ms
+
+    def speed(self, now_ms: int) -> DiskSpeed:
+        """The figures for the other nodes. They turn bad earlier than those by which this node judges itself.
+
+        So no node blames its own disk for trouble that all share. An idle node misses the first stall, for example.
+        """
+        means = self._recent_means(now_ms)
+        return DiskSpeed(
+            usual_ms=max(median_low(means), means[-1]) if means else None,
+            stall_ms=self._reached_ms(STALL_COUNT - 1),
+            is_in_doubt=now_ms < self._doubt_until_ms or self._bad_rounds > 0 or self.verdict is not None,
+        )
+
+    def judge(self, peers: Sequence[DiskSpeed | None], now_ms: int) -> None:
+        """Compare with all other nodes, once in a round. None stands for a node that is silent."""
+        evidence = self._evidence(peers, now_ms)
+        if self.verdict is None:
+            self._bad_rounds = max(0, self._bad_rounds + (-1 if evidence is None else 1))
+            if evidence is not None and self._bad_rounds >= CONFIRMING_ROUNDS:
+                self.verdict = Verdict(evidence, now_ms, self._next_hold_ms(now_ms))
+                self._bad_rounds = 0
+        elif evidence is not None:
+            # The wait begins when the trouble ends, however long that has lasted.
+            self.verdict = Verdict(evidence, now_ms, self.verdict.hold_ms)
+        elif now_ms >= self.verdict.at_ms + self.verdict.hold_ms:
+            self._last_verdict, self.verdict = self.verdict, None
+
+    def _next_hold_ms(self, now_ms: int) -> int:
+        last = self._last_verdict
+        if last is None or now_ms >= last.at_ms + FORGIVEN_MS:
+            return FIRST_HOLD_MS
+        return min(2 * last.hold_ms, LONGEST_HOLD_MS)
+
+    def _evidence(self, peers: Sequence[DiskSpeed | None], now_ms: int) -> Evidence | None:
+        measured = [each for each in peers if each is not None and each.usual_ms is not None]
+        if self.verdict is None:
+            node_count, assumed = 1 + sum(each is not None for each in peers), []
+        else:
+            # A disk does not become well because a faster node has died. So nodes without figures count as fast.
+            node_count, assumed = 1 + len(peers), [0] * (len(peers) - len(measured))
+        means = self._recent_means(now_ms)
+        if len(means) == USUAL_ROUNDS and (usual_ms := median_low(means)) >= SLOW_MS:
+            others_ms = _of_majority([each.usual_ms or 0 for each in measured] + assumed, node_count)
+            if others_ms is not None and usual_ms >= FAR_SLOWER * others_ms:
+                return Evidence(usual_ms, others_ms, are_stalls=False)
+        # One stall is enough to show that a slow disk is not well yet.
+        stall_ms = self._reached_ms(STALL_COUNT if self.verdict is None else 1)
+        if self._stall_rounds_left and stall_ms >= STALL_MS:
+            others_ms = _of_majority([each.stall_ms for each in measured] + assumed, node_count)
+            if others_ms is not None and stall_ms >= FAR_SLOWER * others_ms:
+                return Evidence(stall_ms, others_ms, are_stalls=True)
+        return None
+
+    def _recent_means(self, now_ms: int) -> list[int]:
+        return [mean_ms for at_ms, mean_ms in self._means if at_ms > now_ms - USUAL_MAX_AGE_MS]
+
+    def _reached_ms(self, count: int) -> int:
+        """The longest duration that syncs have reached in `count` periods of the window; 0 if that is a short one."""
+        longest = sorted(self._longest_ms.values(), reverse=True)
+        return longest[count - 1] if len(longest) >= count else 0
+
+
+def _of_majority(others_ms: list[int], node_count: int) -> int | None:
+    """The figure that a majority of all nodes does not exceed; None if the other nodes with figures are too few."""
+    majority = node_count // 2 + 1
+    return sorted(others_ms)[majority - 1] if len(others_ms) >= majority else None

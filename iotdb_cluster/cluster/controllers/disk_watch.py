@@ -1,0 +1,95 @@
+"""Feeds the judge of this node's disk with measurements, and reports its verdicts."""
+
+from collections.abc import Sequence
+
+import structlog
+
+from iotdb_cluster.cluster.controllers.disk_judge import DiskJudge, Verdict
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.sync_times import Syncs
+from iotdb_cluster.storage.logstore.trial import trial_sync_ms
+from iotdb_cluster.types.links import DiskSpeed
+from iotdb_cluster.types.report import DiskReport
+from iotdb_cluster.types.sizes import MIB
+
+log = structlog.get_logger()
+
+
+class DiskWatch:
+    """`is_slow` and `report` are for any thread, the others are called in a turn."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._judge = DiskJudge()
+        self._is_trial_running = False
+        self._trial_ms: int | None = None
+        """The result of a trial that the judge has not got yet."""
+
+    @property
+    def is_slow(self) -> bool:
+        return self._judge.verdict is not None
+
+    def has_just_stalled(self, now_ms: int) -> bool:
+        return self._judge.has_just_stalled(now_ms)
+
+    def end_round(self, peers: Sequence[DiskSpeed | None], now_ms: int) -> DiskSpeed:
+        """Judge the syncs since the last call against those of all other nodes. Returns the figures for these nodes."""
+        syncs, trial_ms, self._trial_ms = self._context.runtime.sync_times.take(), self._trial_ms, None
+        if syncs.mean_ms is None and trial_ms is not None:
+            self._judge.note(Syncs(trial_ms, max(trial_ms, syncs.longest_ms)), now_ms, is_trial=True)
+        else:
+            self._judge.note(syncs, now_ms)
+        before = self._judge.verdict
+        self._judge.judge(peers, now_ms)
+        _log_change(before, self._judge.verdict)
+        own = self._judge.speed(now_ms)
+        answering = [each for each in peers if each is not None]
+        if syncs.mean_ms is None and answering and any(each.is_in_doubt for each in (own, *answering)):
+            self._begin_trial()
+        return own
+
+    def _begin_trial(self) -> None:
+        """An idle disk would look well, and its node would get its groups back just to lose them again.
+
+        The trial runs in the background, because a slow sync in a turn would delay heartbeats.
+        """
+        context = self._context
+        if self._is_trial_running or context.disk.free_bytes() < max(1, context.settings.disk_reserve_mb) * MIB:
+            return
+        self._is_trial_running = True
+        context.submit(self._run_trial)
+
+    def _run_trial(self) -> None:
+        took_ms = trial_sync_ms(self._context.disk, self._context.clock)
+        self._context.runtime.call_soon(lambda: self._end_trial(took_ms))
+
+    def _end_trial(self, took_ms: int) -> None:
+        self._trial_ms, self._is_trial_running = took_ms, False
+
+    def report(self, now_ms: int) -> DiskReport:
+        verdict, running_ms = self._judge.verdict, self._context.runtime.sync_times.running_ms
+        if verdict is None:
+            return DiskReport(running_sync_ms=running_ms)
+        return DiskReport(
+            running_sync_ms=running_ms,
+            is_slow=True,
+            is_stalling=verdict.evidence.are_stalls,
+            sync_ms=verdict.evidence.own_ms,
+            others_sync_ms=verdict.evidence.others_ms,
+            well_ms=max(0, now_ms - verdict.at_ms),
+            hold_ms=verdict.hold_ms,
+        )
+
+
+def _log_change(before: Verdict | None, after: Verdict | None) -> None:
+    if before is None and after is not None:
+        log.warning(
+            "disk_slow",
+            sync_ms=after.evidence.own_ms,
+            others_sync_ms=after.evidence.others_ms,
+            stalls=after.evidence.are_stalls,
+            effect=f"this node leaves the leading to others until its disk has been well for {after.hold_ms // 1000} s",
+            remedy="check the disk, and what else uses it",
+        )
+    elif before is not None and after is None:
+        log.info("disk_well_again")

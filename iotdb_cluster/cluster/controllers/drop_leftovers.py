@@ -1,0 +1,76 @@
+"""Finds the databases that a DROP of format 4 has left in a data group (docs/internals/generations.md, "Leftovers").
+
+Most of them are simply purged. But a write without a generation finds its series by the path alone. So a leftover may
+hold rows of a database of the old generation above or below it. Such a leftover is kept while that database lives.
+"""
+
+from dataclasses import dataclass
+
+from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import Busy
+from iotdb_cluster.storage.partition.moves import Move
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import OLD_GENERATION
+from iotdb_cluster.types.paths import is_prefix
+
+
+@dataclass(frozen=True, slots=True)
+class Leftover:
+    path: str
+    living: tuple[str, ...]
+    """The databases whose rows it may hold."""
+
+    @property
+    def is_kept(self) -> bool:
+        return bool(self.living)
+
+
+def leftovers_in(store: GroupStore, state: MetaState) -> list[Leftover]:
+    """The leftovers of a store for which the meta log records no purge. For any thread.
+
+    A cluster of format 5 creates no database of the old generation. So one that its meta log lacks is gone for good.
+    """
+    if not supports(state.format, Feature.DATABASE_GENERATIONS):
+        return []
+    old = [path for path in store.databases() if store.generation_of(path) == OLD_GENERATION]
+    gone = [path for path in old if state.generation_of(path) != OLD_GENERATION]
+    unrecorded = [path for path in gone if Dropped(path, OLD_GENERATION) not in state.generations.purges]
+    return [Leftover(path, _old_databases_near(state, path)) for path in unrecorded]
+
+
+def kept_leftovers_in(store: GroupStore, state: MetaState) -> list[Leftover]:
+    return [leftover for leftover in leftovers_in(store, state) if leftover.is_kept]
+
+
+def _old_databases_near(state: MetaState, path: str) -> tuple[str, ...]:
+    overlapping = filter(None, (state.claimed_database_of(path), *state.databases_below(path)))
+    return tuple(each for each in overlapping if state.generation_of(each) == OLD_GENERATION)
+
+
+def check_offer(store: GroupStore, state: MetaState, move: Move) -> None:
+    """Raise `Busy` if a move would separate a kept leftover of this store from a database whose rows it holds."""
+    for leftover in kept_leftovers_in(store, state):
+        slots = {slot for path in (leftover.path, *leftover.living) for slot in state.slot_map.slots_of(path)}
+        if not slots.isdisjoint(move.slots):
+            raise _move_waits(leftover)
+
+
+def check_install(store: GroupStore, state: MetaState, content: MoveContent) -> None:
+    """Raise `Busy` if this content would replace a kept leftover.
+
+    An install deletes the older generations that overlap its databases, and cannot ask the meta log first.
+    """
+    for leftover in kept_leftovers_in(store, state):
+        for moved in content.databases:
+            if is_prefix(leftover.path, moved.path) or is_prefix(moved.path, leftover.path):
+                raise _move_waits(leftover)
+
+
+def _move_waits(leftover: Leftover) -> Busy:
+    return Busy(
+        f"the move would lose the rows of {', '.join(leftover.living)} that are stored in the dropped database "
+        f"{leftover.path}: see 'Dropping a database' in docs/older-releases.md"
+    )

@@ -1,0 +1,51 @@
+"""Enters the first password of the main account into the meta log, as ALTER USER would.
+
+A new cluster serves no clients until then. A cluster of format 1 may, and each of its nodes uses its own setting
+`password`. A node that was added without that setting would accept the default password.
+"""
+
+from functools import partial
+
+import structlog
+
+from iotdb_cluster.cluster.metagroup.accounts import AccountChange, Change
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.raft.events import Propose
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
+from iotdb_cluster.types.entries import EntryKind, Payload
+
+log = structlog.get_logger()
+
+
+def needs_first_password(meta: MetaGroupMember) -> bool:
+    """True if this leader of the meta group must enter the password. Until it has, it must not add nodes.
+
+    Only one of the first nodes does that, because the setting of an added node may be wrong.
+    """
+    return meta.raft.me in meta.state.first_nodes and not meta.state.accounts.main_secret
+
+
+class FirstPassword:
+    """Makes the hash in the background. In a turn, it would delay the heartbeats of a slow machine for seconds."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._is_begun = False
+        self._secret = ""
+
+    def enter(self, meta: MetaGroupMember) -> None:
+        """Call it in a turn for as long as `needs_first_password` holds."""
+        if not self._is_begun:
+            self._is_begun = True
+            self._context.submit(partial(self._hash, meta.state.format), is_urgent=True)
+        # With nothing else on its way, this entry can't replace the password of an ALTER USER.
+        if self._secret and meta.raft.last_id == meta.applied:
+            user = self._context.settings.username
+            change = AccountChange(Change.SET_MAIN_PASSWORD, user, secret=self._secret)
+            payload = Payload(EntryKind.ACCOUNT, change.encode())
+            log.info("first_password_entered", user=user)
+            meta.step(Propose(ProposalBatch([Proposal((payload,), (None,))]), (payload,)))
+
+    def _hash(self, cluster_format: int) -> None:
+        self._secret = self._context.hasher.new_secret(self._context.settings.password, cluster_format)

@@ -1,0 +1,121 @@
+"""Finds data groups that have gone back to another time than the meta group.
+
+If all nodes are put back to old copies, each group goes on from its own most complete log. These logs can end at
+different times (docs/internals/consensus.md, "All nodes go back").
+"""
+
+from typing import NamedTuple
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownFound
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.storage.partition.agreement import Disagreement, disagreement
+from iotdb_cluster.storage.partition.moves import GroupSlots
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP
+
+log = structlog.get_logger()
+
+
+class Content(NamedTuple):
+    """What a replica holds at one moment."""
+
+    slots: GroupSlots
+    databases: tuple[Dropped, ...]
+    """Those of the old generation are left out: `drop_leftovers` looks after them."""
+
+
+class GroupComparison:
+    """One thread calls `compare` from time to time. It calls other nodes only if a replica is new, or looks wrong."""
+
+    def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups, group_client: GroupClient) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._groups = groups
+        self._group_client = group_client
+        self._compared: dict[DataGroupMember, tuple[GroupSlots, MetaState]] = {}
+        """What each replica and the meta log were at their last comparison."""
+
+    @property
+    def is_due(self) -> bool:
+        """True while a replica has not been compared since it was opened."""
+        return any(member not in self._compared for member in self._groups)
+
+    async def compare(self) -> None:
+        self._compared = {member: self._compared[member] for member in self._groups if member in self._compared}
+        for member in self._groups:
+            meta = self._cluster.member
+            if meta is None or not meta.is_up_to_date or member.leader is None or not self._is_in_doubt(member):
+                continue
+            try:
+                await self._compare(member)
+            except RequestError as error:
+                # This lasts only while a group cannot commit, which `status` shows.
+                log.debug("group_not_compared_yet", group=member.group, reason=str(error))
+
+    def _is_in_doubt(self, member: DataGroupMember) -> bool:
+        """Judge by what this node has applied. That may merely be behind."""
+        state, content = self._cluster.state, _content_of(member)
+        if member not in self._compared or _unknown_in(content, state):
+            return True
+        slots, compared_state = self._compared[member]
+        if slots is content.slots and _has_same_slots(compared_state, state):
+            return False
+        if member.slots.disagreement is not None or _disagreement_of(member, content, state) is not None:
+            return True
+        self._compared[member] = content.slots, state
+        return False
+
+    async def _compare(self, member: DataGroupMember) -> None:
+        """The content has all that `before` implies, and `after` has all that the content implies.
+
+        So a difference is real if the meta log has not changed in between.
+        """
+        deadline = Deadline.after(self._context.clock, self._context.settings.election_timeout_max_ms)
+        before = self._cluster.ready_state()
+        await member.wait_applied(await member.read_index(deadline), deadline)
+        content = await self._context.runtime.run_in_turn(lambda: _content_of(member)).within(deadline)
+        await self._cluster.catch_up(deadline)
+        after = self._cluster.ready_state()
+        if member.is_closed or not _has_same_slots(before, after):
+            return
+        found = _disagreement_of(member, content, after)
+        if found is not None and member.slots.disagreement is None:
+            log.error("groups_disagree", group=member.group, way_out="run 'iotdb-cluster status'")
+        member.slots.disagreement = found
+        if before.generations is after.generations and (unknown := _unknown_in(content, after)):
+            log.error("database_unknown", group=member.group, databases=[one.database for one in unknown])
+            report = UnknownFound(before.unknown_databases.round, unknown)
+            await self._group_client.one(META_GROUP, plan_of(report.payload()), deadline)
+        elif len(content.slots.slot_map.spread) >= len(after.slot_map.spread) or found is not None:
+            # Otherwise the group is about to adopt a spread database, and only that shows whether it lacks buckets.
+            self._compared[member] = content.slots, after
+
+
+def _content_of(member: DataGroupMember) -> Content:
+    generations = {path: member.store.generation_of(path) for path in member.store.databases()}
+    databases = tuple(Dropped(path, generation) for path, generation in generations.items() if generation)
+    return Content(member.slots.states, databases)
+
+
+def _has_same_slots(one: MetaState, other: MetaState) -> bool:
+    return one.table is other.table and one.moves is other.moves
+
+
+def _disagreement_of(member: DataGroupMember, content: Content, state: MetaState) -> Disagreement | None:
+    return None if state.table is None else disagreement(member.group, content.slots, state.table, state.moves)
+
+
+def _unknown_in(content: Content, state: MetaState) -> tuple[Dropped, ...]:
+    is_recorded = supports(state.format, Feature.UNKNOWN_DATABASES)
+    return tuple(filter(state.is_unknown, content.databases)) if is_recorded else ()

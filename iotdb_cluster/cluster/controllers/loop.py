@@ -1,0 +1,188 @@
+"""The control loop of a node: it calls the other controllers in order (docs/internals/life-cycle.md)."""
+
+import structlog
+
+from iotdb_cluster.cluster.controllers.cluster_format import raise_format
+from iotdb_cluster.cluster.controllers.first_password import FirstPassword, needs_first_password
+from iotdb_cluster.cluster.controllers.leadership import LeadershipController, silent_members
+from iotdb_cluster.cluster.controllers.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.controllers.moves.controller import MoveController
+from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.moves.sizes import changed_sizes
+from iotdb_cluster.cluster.controllers.purges import PurgeController
+from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.replicas import ReplicaController
+from iotdb_cluster.cluster.controllers.reports import MetaReports, RemovalNotices
+from iotdb_cluster.cluster.controllers.stopping import StopController
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.placement import SizeReport, placement_payload
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.events import ChangeMembership
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.cluster.replication.waiting import ProposalBatch
+from iotdb_cluster.cluster.transfer.offers import OfferedFiles
+from iotdb_cluster.protocol.payloads.roster import report_payload
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.membership import Membership
+
+log = structlog.get_logger()
+
+CHECK_MS = 50
+MOVING_CHECK_MS = 10
+"""The interval while slots move. It is short, because a fence blocks writes until the last step of its move."""
+
+IDLE_CHECK_MS = 1_000
+
+
+class ControlLoop:
+    """Compares the groups of this node with the applied meta log, and takes the next step where they differ."""
+
+    def __init__(
+        self,
+        context: Context,
+        cluster: ClusterView,
+        groups: DataGroups,
+        replicas: ReplicaController,
+        copies: CopyController,
+        moves: MoveSettings | None,
+        readers: Readers,
+        offered_files: OfferedFiles,
+        introductions: Introductions,
+    ) -> None:
+        self._introductions = introductions
+        self._context = context
+        self._cluster = cluster
+        self._groups = groups
+        self._replicas = replicas
+        self._readers = readers
+        self._offered_files = offered_files
+        settings = context.settings
+        self._contact_ms = settings.election_timeout_max_ms
+        self._first_password = FirstPassword(context)
+        self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
+        self.reachability = Reachability(context)
+        self._leadership = LeadershipController(context, cluster, self.reachability, self._members)
+        self._moves = MoveController(context, copies, self._reports, self.reachability, moves)
+        self.purges = PurgeController(context, cluster, groups)
+        self.notices = RemovalNotices(context, cluster, settings.election_timeout_max_ms)
+        self._check_at_ms = 0
+        self._idle_check_at_ms = 0
+        self.stop = StopController(context, self._members)
+
+    def after_turn(self, now_ms: int) -> None:
+        """Do what is due; the runtime calls this at the end of every turn."""
+        if now_ms >= self._check_at_ms and not self.stop.has_begun:
+            self._check_at_ms = now_ms + (MOVING_CHECK_MS if self._cluster.state.moves.records else CHECK_MS)
+            self._check_groups(now_ms)
+        self.purges.after_turn(now_ms)
+        if now_ms >= self._idle_check_at_ms:
+            self._idle_check_at_ms = now_ms + IDLE_CHECK_MS
+            self._readers.expire()
+            self._offered_files.expire()
+            self._report_sizes(now_ms)
+
+    def _report_sizes(self, now_ms: int) -> None:
+        state = self._cluster.state
+        if not supports(state.format, Feature.SPREAD_DATABASES):
+            return
+        for member in self._groups:
+            if not (member.raft.is_leader and member.raft.has_committed_own_term):
+                continue
+            sizes = changed_sizes(state, member)
+            if sizes:
+                self._reports.report((member.group, "sizes"), placement_payload(SizeReport(sizes)), now_ms)
+
+    def _check_groups(self, now_ms: int) -> None:
+        """Replicas first, then for each group that this node leads: members, leadership, moves."""
+        self._replicas.reconcile()
+        self.notices.send(now_ms)
+        self._leadership.check_node(now_ms)
+        meta = self._cluster.member
+        if meta is None or meta.state.roster is None or not meta.is_up_to_date:
+            return
+        roster = meta.state.roster
+        is_settled = self._advance_meta_membership(meta, roster, now_ms)
+        if is_settled:
+            raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms))
+            self._moves.check_meta_group(meta, roster, now_ms)
+        for member in self._groups:
+            is_settled = self._advance_group_membership(member, roster, now_ms)
+            if is_settled:
+                self._leadership.check_group(member, now_ms)
+            self._moves.check_data_group(meta, member, now_ms)
+        self._reports.send()
+
+    def _members(self) -> list[RaftMember]:
+        meta = self._cluster.member
+        return [*self._groups] if meta is None else [*self._groups, meta]
+
+    # -- members -----------------------------------------------------------------------------------------------------
+
+    def _advance_meta_membership(self, meta: MetaGroupMember, roster: Roster, now_ms: int) -> bool:
+        """Propose the next membership of the meta group. True if this node leads it and no change is due.
+
+        The first password comes before them: a node that is added later has it before it serves clients. The format
+        comes before the password, because the cost of a hash depends on it, and because clients wait for the password.
+        """
+        membership = _changeable(meta.raft)
+        if membership is None or membership != roster.membership:
+            return False
+        if needs_first_password(meta):
+            if not raise_format(meta, self._introductions, self._caught_up(meta.raft, now_ms)):
+                self._first_password.enter(meta)
+            return False
+        moving = self._moves.moving_headers(meta, roster)
+        caught_up, silent = self._caught_up(meta.raft, now_ms), silent_members(meta.raft, now_ms - self._contact_ms)
+        relieving = frozenset(new for old, new in meta.state.zones.successors.items() if old in silent)
+        due = next_meta_membership(roster, membership, caught_up, moving, silent, relieving)
+        if due is not None:
+            _change_membership(meta, due)
+        return due is None
+
+    def _advance_group_membership(self, member: DataGroupMember, roster: Roster, now_ms: int) -> bool:
+        """Propose or report the next membership of a data group. True if this node leads it and no change is due."""
+        membership = _changeable(member.raft)
+        header = NodeId(member.group)
+        record = roster.group(header)
+        if membership is None or record is None:
+            return False
+        caught_up = self._caught_up(member.raft, now_ms) | {member.raft.me}
+        due = next_group_membership(membership, roster.wanted_members(header), caught_up)
+        if due is not None:
+            _change_membership(member, due)
+            return False
+        index = member.raft.log.membership_index
+        if not membership.learners and index > record.index:
+            self._reports.report(member.group, report_payload(header, index, membership.voters), now_ms)
+            return False
+        return True
+
+    def _caught_up(self, raft: Raft, now_ms: int) -> frozenset[NodeId]:
+        """The members that have caught up with this leader and answered it lately."""
+        heard_after_ms = now_ms - self._contact_ms
+        return frozenset(
+            peer for peer, seen in raft.progress.items() if seen.is_caught_up and seen.last_contact_ms > heard_after_ms
+        )
+
+
+def _changeable(raft: Raft) -> Membership | None:
+    """The current membership if this member leads and may propose the next one now."""
+    if not raft.has_committed_own_term or raft.is_handing_over:
+        return None
+    membership = raft.membership
+    is_committed = raft.log.membership_index <= raft.commit_index
+    return None if membership is None or membership.is_joint or not is_committed else membership
+
+
+def _change_membership(member: RaftMember, due: Membership) -> None:
+    log.info("membership_changes", group=member.group, voters=sorted(due.voters), learners=sorted(due.learners))
+    member.step(ChangeMembership(ProposalBatch(), due))

@@ -1,0 +1,80 @@
+"""The next membership of a group, as pure functions (docs/internals/life-cycle.md).
+
+The leader of a group asks them when its membership is committed and not joint. It proposes the result, which the Raft
+core refuses if another change came first.
+"""
+
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.membership import Membership
+
+Nodes = frozenset[NodeId]
+
+
+def next_meta_membership(
+    roster: Roster,
+    current: Membership,
+    caught_up: Nodes,
+    moving: Nodes,
+    silent: Nodes = frozenset(),
+    relieving: Nodes = frozenset(),
+) -> Membership | None:
+    """The next membership of the meta group, if any. It changes the role of one node.
+
+    `caught_up` are the learners that have caught up. `moving` are the headers of groups that take part in a move.
+    `silent` are the members that have not answered the leader lately. `relieving` are the joining nodes that
+    replace one of them.
+    """
+    leaving = sorted(current.voters & roster.leaving)
+    if leaving and len(current.voters) > 1:
+        return Membership(current.voters - {leaving[0]}, current.learners | {leaving[0]})
+    done = {
+        learner
+        for learner in current.learners
+        if roster.node(learner) is None
+        or (learner in roster.leaving and learner not in moving and roster.is_drained(learner))
+    }
+    if done:
+        return Membership(current.voters, current.learners - done)
+    arriving = {node.identifier for node in roster.joining} - roster.leaving
+    if not arriving <= current.members:
+        return Membership(current.voters, current.learners | (arriving - current.voters))
+    is_calm = not moving and roster.change_under_way is None
+    for node in roster.joining:
+        identifier = node.identifier
+        if identifier not in arriving or identifier not in caught_up:
+            continue
+        if is_calm or _replaces_dead(roster, node, silent, relieving):
+            return Membership(current.voters | {identifier}, current.learners - {identifier})
+    return None
+
+
+def _replaces_dead(roster: Roster, node: Node, silent: Nodes, relieving: Nodes) -> bool:
+    """True if the removal of a dead node waits for `node`: it is the successor, or too few would stay without it.
+
+    Then `node` must not wait for other changes, which may wait for the dead node. But it bootstraps a group with the
+    next nodes on the ring, and that group could never change its members without a live majority of them.
+    """
+    is_awaited = node.identifier in relieving or len(roster.staying) <= roster.table.replica_num
+    if not is_awaited or silent.isdisjoint(roster.staying):
+        return False
+    new_group = roster.table.with_node(node).group_of(node.identifier)
+    initial_members = {member.identifier for member in new_group}
+    return 2 * len(initial_members - silent) > len(initial_members)
+
+
+def next_group_membership(current: Membership, wanted: Nodes | None, caught_up: Nodes) -> Membership | None:
+    """The next membership of a data group on the way to `wanted`, if any.
+
+    `wanted` are the members according to the ring, or None for a group that is about to end. `caught_up` includes the
+    leader. Without a majority of the new voters, nothing could be committed after the change.
+    """
+    if wanted is None:
+        return None
+    missing = wanted - current.voters
+    if missing != current.learners:
+        return Membership(current.voters, missing)
+    has_majority = 2 * len(wanted & caught_up) > len(wanted)
+    if current.voters != wanted and missing <= caught_up and has_majority:
+        return Membership(wanted)
+    return None

@@ -1,0 +1,77 @@
+"""Deletes the staged files of moves whose last step a replica did not apply itself.
+
+OPEN and DISCARD delete the staged files of their move. But a replica may get that step inside a snapshot.
+"""
+
+from functools import partial
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.storage.partition.moves import MoveBook
+from iotdb_cluster.types.identity import LogIndex
+
+log = structlog.get_logger()
+
+READ_INDEX_TIMEOUT_MS = 250
+"""Short, because a fence may need this thread."""
+
+READ_INDEX_INTERVAL_MS = 1_000
+
+
+class MoveLeftovers:
+    """For the thread that copies files.
+
+    It is not enough that the meta log knows the end of a move. A replica that is behind may still get the install
+    entry, and needs the files for it. So the replica first applies all that its group had committed by then.
+    """
+
+    def __init__(self, context: Context, groups: DataGroups) -> None:
+        self._context = context
+        self._groups = groups
+        self._staged: dict[DataGroupMember, dict[int, LogIndex | None]] = {}
+        """For each replica, the moves that may have staged files, with an index after their end once it is known."""
+        self._ask_at_ms = 0
+
+    def note_pull(self, member: DataGroupMember, move: int) -> None:
+        self._moves_of(member).setdefault(move, None)
+
+    async def delete(self, book: MoveBook) -> None:
+        """Have the files deleted of all moves that are over for their replica here."""
+        self._staged = {member: self._moves_of(member) for member in self._groups}
+        now_ms = self._context.clock.now_ms()
+        may_ask = now_ms >= self._ask_at_ms
+        for member, moves in self._staged.items():
+            ended = [move for move, index in moves.items() if index is None and book.has_ended_in(move, member.group)]
+            if ended and may_ask:
+                self._ask_at_ms = now_ms + READ_INDEX_INTERVAL_MS
+                await self._find_end(member, ended)
+            for move, index in list(moves.items()):
+                if index is not None and member.applied.index >= index:
+                    del moves[move]
+                    if move in member.store.staged_moves():
+                        self._context.runtime.call_soon(partial(member.end_move, move))
+
+    def _moves_of(self, member: DataGroupMember) -> dict[int, LogIndex | None]:
+        if member not in self._staged:
+            self._staged[member] = dict.fromkeys(member.store.staged_moves())
+        return self._staged[member]
+
+    async def _find_end(self, member: DataGroupMember, ended: list[int]) -> None:
+        moves, staged = self._staged[member], member.store.staged_moves()
+        for move in set(ended).difference(staged):
+            del moves[move]
+        left = set(ended).intersection(staged)
+        if not left or member.leader is None:
+            return
+        try:
+            index = await member.read_index(Deadline.after(self._context.clock, READ_INDEX_TIMEOUT_MS))
+        except RequestError as error:
+            # This lasts only while the group cannot commit, which `status` shows.
+            log.debug("staged_files_kept", group=member.group, moves=sorted(left), reason=str(error))
+        else:
+            moves.update(dict.fromkeys(left, index))

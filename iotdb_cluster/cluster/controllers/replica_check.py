@@ -1,0 +1,91 @@
+"""Compares a replica with its group before it is dropped.
+
+No leader calls a node that has left its group, so no leader compares their logs. But the group may have lost entries
+while the node was away, and then this replica is the last one that has them.
+"""
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.errors import EntriesContradicted
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.history import CommittedHistory
+from iotdb_cluster.types.identity import GroupId, NodeId
+
+
+@dataclass(slots=True)
+class _Round:
+    """One question to each of `asked` nodes. Any thread may add an answer; None stands for a failed call."""
+
+    asked: int
+    begun_at_ms: int
+    answers: list[CommittedHistory | None] = field(default_factory=list)
+
+
+def _agrees(answer: CommittedHistory, own: CommittedHistory, opposing: list[CommittedHistory]) -> bool:
+    """True if a witness has this member's history. One that has too little to tell the sides apart does not count."""
+    if own.contradicts(answer):
+        return False
+    return answer.commit_index >= own.commit_index or any(map(answer.contradicts, opposing))
+
+
+def _group_size(member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> int:
+    """The number of voters. The witnesses of an ended group are all nodes, so its last membership counts instead."""
+    membership = member.raft.membership
+    return len(membership.voters if has_ended and membership is not None else witnesses)
+
+
+class ReplicaCheck:
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._rounds: dict[GroupId, _Round] = {}
+        self.disputed: frozenset[GroupId] = frozenset()
+        """The groups in which neither history has a majority. Any thread may read it."""
+
+    def forget(self, group: GroupId) -> None:
+        """The replica of this group is dropped, or is needed again."""
+        self._rounds.pop(group, None)
+        self.disputed -= {group}
+
+    def allows(self, member: RaftMember, witnesses: Collection[NodeId], *, has_ended: bool) -> bool:
+        """True once one of `witnesses` has committed everything that this member has. Call it in a turn until then.
+
+        If the group has ended, nobody commits any more. Then it is enough that no witness contradicts this member.
+
+        If a witness contradicts it, the majority of the group decides. Raises `EntriesContradicted` if that majority
+        has another history. While neither side has a majority, the replica stays.
+        """
+        context, group = self._context, member.group
+        if not supports(context.runtime.journal.format, Feature.LOG_CHECKS):
+            return True
+        current = self._rounds.get(group) or self._ask(group, witnesses)
+        own, answers = member.raft.committed_history, list(current.answers)
+        known = [answer for answer in answers if answer is not None]
+        opposing = [answer for answer in known if own.contradicts(answer)]
+        agreeing = [answer for answer in known if _agrees(answer, own, opposing)]
+        majority = _group_size(member, witnesses, has_ended=has_ended) // 2 + 1
+        if len(opposing) >= majority:
+            raise EntriesContradicted(own.commit_index, group=group)
+        is_over = len(answers) == current.asked
+        # This node counts for its own history. It waits for all answers, because they may still outvote it.
+        is_disputed = bool(opposing) and not (is_over and len(agreeing) + 1 >= majority)
+        is_spare = (has_ended and is_over) or any(answer.commit_index >= own.commit_index for answer in agreeing)
+        if is_spare and not is_disputed:
+            self.forget(group)
+            return True
+        if is_over:
+            self.disputed = self.disputed | {group} if is_disputed else self.disputed - {group}
+        if is_over and context.clock.now_ms() >= current.begun_at_ms + context.settings.heartbeat_interval_ms:
+            del self._rounds[group]
+        return False
+
+    def _ask(self, group: GroupId, witnesses: Collection[NodeId]) -> _Round:
+        context = self._context
+        others = sorted(set(witnesses) - {context.me.identifier})
+        nodes = [node for node in map(context.address_book.find, others) if node is not None]
+        current = self._rounds[group] = _Round(len(nodes), context.clock.now_ms())
+        for node in nodes:
+            context.peers.ask_history(node, group, current.answers.append)
+        return current

@@ -1,0 +1,196 @@
+"""Runs continuous queries (docs/internals/retention.md, "Continuous queries").
+
+The leader of a data group reports the changed times of its databases to the meta group. The leader of the meta
+group computes the windows at these times. Each step may be repeated, and a backlog forgets only finished work.
+The agreed time of the cluster decides which windows are due, never the clock of one node.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import NamedTuple
+
+import structlog
+
+from iotdb_cluster.cluster.controllers.agreed_time import AgreedClock
+from iotdb_cluster.cluster.controllers.guarded_time import without_jumps_ns
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of, has_ttl
+from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRounds
+from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows, statement_of
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import ContinuousQueryAdvanced, PointsChanged, RunNotes
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import Fault, RequestError
+from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.moves import in_slots
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.plans import TakeChangesPlan
+
+log = structlog.get_logger()
+
+CHECK_MS = 1_000
+"""How often a node looks for changed times and due windows."""
+
+GRACE_MS = 2 * CHECK_MS
+"""A due window waits for the reports of its points. Otherwise they would cause a second computation."""
+
+_LOST_BEFORE_FORMAT_5 = "windows have no result, or an outdated one, because they begin before the expiry by a TTL"
+
+
+class RunResult(NamedTuple):
+    next_window: int
+    warning: str = ""
+    notes: RunNotes = RunNotes()
+
+
+Compute = Callable[[ContinuousQuery, range], Awaitable[RunResult]]
+"""Computes the first of some windows."""
+
+
+class ContinuousQueryController:
+    """`run_retention` drives `run`."""
+
+    def __init__(
+        self,
+        context: Context,
+        cluster: ClusterView,
+        groups: DataGroups,
+        group_client: GroupClient,
+        agreed_clock: AgreedClock,
+        expiry_rounds: ExpiryRounds,
+        compute: Compute,
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._groups = groups
+        self._group_client = group_client
+        self._agreed_clock = agreed_clock
+        self._expiry_rounds = expiry_rounds
+        self._compute = compute
+        self._look_at_ms = 0
+
+    @property
+    def due_in_ms(self) -> int:
+        return max(0, self._look_at_ms - self._context.clock.now_ms())
+
+    async def run(self, after_step: Callable[[], Awaitable[None]]) -> None:
+        """If that is due, report changes. The meta group's leader also expires, and lets each query take a step."""
+        if self.due_in_ms > 0:
+            return
+        clock = self._context.clock
+        begun_ms, has_worked = clock.now_ms(), False
+        state = self._cluster.state
+        if state.continuous_queries.queries or state.jobs.jobs or state.pipes:
+            # A node that leads nothing needs the time, too: it reports the lag of each query and pipe, and silent jobs.
+            await self._agreed_clock.refresh_if_old()
+        if state.continuous_queries.queries or state.pipes.outgoing:
+            await self._report_led_groups()
+        meta = self._cluster.member
+        if meta is not None and meta.raft.is_leader:
+            guarded_ns = without_jumps_ns(self._context, self._cluster, self._agreed_clock.estimate_ns())
+            await self._expiry_rounds.run_due(guarded_ns, after_step)
+            for query in meta.state.continuous_queries.queries:
+                with suppress(RequestError):  # The step was not recorded, so it is repeated.
+                    has_worked |= await self._advance(query)
+                await after_step()
+        # A long backlog leaves half of the time to clients.
+        pause_ms = clock.now_ms() - begun_ms if has_worked else CHECK_MS
+        self._look_at_ms = clock.now_ms() + pause_ms
+
+    async def _report_led_groups(self) -> None:
+        for member in self._groups:
+            if not member.raft.is_leader:
+                continue
+            for path in member.store.databases():
+                with suppress(RequestError):  # The changes stay recorded for the next attempt, or the next leader.
+                    await self._report(member, path)
+
+    async def _report(self, member: DataGroupMember, path: str) -> None:
+        """Report the changes of a database once they affect a due window. So most writes need no entry.
+
+        The sender of a pipe collects the changes itself. While it is away, they are reported before they expire.
+        """
+        state, deadline = self._cluster.state, self._context.write_deadline
+        now = state.precision.from_ns(self._agreed_clock.estimate_ns())
+        watching = [
+            statement_of(one, state.precision).schedule for one in state.continuous_queries.queries if one.watches(path)
+        ]
+        ends = [schedule.end_of(schedule.due(now) - 1) for schedule in watching]
+        if state.pipes.readers_of(path) and has_ttl(state, path):
+            soon_ns = self._agreed_clock.estimate_ns() + GRACE_MS * 1_000_000
+            ends.append(max(expiry_in(path, expiry_of(state, soon_ns)).values()) + 1)
+        if not ends or state.database_of(path) != path:
+            return  # While it is being restored, queries do not find its series.
+        due_end = max(ends)
+        for _ in range(2):  # The first step takes the changes, and the second one reports them.
+            changes = member.store.changes_of(path)
+            if changes.has_reported(due_end - 1):
+                return
+            if changes.backlog.taken:
+                report = continuous_query_plan(PointsChanged(path, changes.backlog.taken))
+                await self._group_client.one(META_GROUP, report, deadline())
+            take = encode_plan(TakeChangesPlan(path, changes.backlog.round))
+            meant = in_slots(member.slots.states.served(path), of_generations(state.named_generation(path), take))
+            if await member.execute([meant], deadline()) != [None]:
+                return  # The database moves, or was dropped.
+
+    async def _advance(self, query: ContinuousQuery) -> bool:
+        """Compute the oldest windows of the backlog, or take the waiting changes. True after progress."""
+        try:
+            step = await self._compute_oldest(query)
+        except Fault:
+            raise
+        except Exception as failure:
+            is_expected = isinstance(failure, RequestError)
+            step = self._step(query, ALL_TIMES.first, str(failure) if is_expected else repr(failure), takes=False)
+            if step.error != query.error:
+                log.warning("continuous_query_failed", name=query.name, reason=step.error, exc_info=not is_expected)
+        has_progress = query.backlog.after_step(step.until, takes=step.takes).taken != query.backlog.taken
+        if has_progress or step.error != query.error or (step.takes and query.backlog.waiting):
+            await self._group_client.one(META_GROUP, continuous_query_plan(step), self._context.write_deadline())
+        return has_progress
+
+    async def _compute_oldest(self, query: ContinuousQuery) -> ContinuousQueryAdvanced:
+        precision, taken = self._cluster.state.precision, query.backlog.taken
+        schedule, grace_ns = statement_of(query, precision).schedule, GRACE_MS * 1_000_000
+        first, last, _ = min(taken, key=lambda span: (span.first, -span.last))
+        if first >= schedule.start_of(schedule.due(precision.from_ns(self._agreed_clock.estimate_ns() - grace_ns))):
+            return self._step(query, ALL_TIMES.first, query.error, takes=True)
+        if first == ALL_TIMES.first and self._awaits_expired_results(query):
+            return self._step(query, ALL_TIMES.first, query.error, takes=False)
+        # The estimate may be ahead if the clocks were set back. A window must not be computed before it ends.
+        due = schedule.due(precision.from_ns(await self._agreed_clock.refresh() - grace_ns))
+        limit = schedule.start_of(due)
+        windows = range(schedule.window_at(min(first, limit)), min(due, schedule.window_at(min(last, limit)) + 1))
+        result = await self._compute(query, windows) if windows else RunResult(due, query.error)
+        until = schedule.start_of(result.next_window)
+        # New changes wait until nothing due is left. So a stream of late points cannot hold up the newest windows.
+        takes = all(max(span.first, until) >= limit for span in taken if span.last >= until)
+        return self._step(query, until, result.warning, result.notes, takes=takes)
+
+    def _awaits_expired_results(self, query: ContinuousQuery) -> bool:
+        """True while a query before this one writes results again that had expired. They would look lost until then."""
+        state = self._cluster.state
+        queries, now = state.continuous_queries, state.precision.from_ns(self._agreed_clock.estimate_ns())
+        pending = PendingWindows(queries, state.precision, now)
+        return any(
+            not other.error and other.first_pending < queries.results_expired_until(other) and pending.is_behind(other)
+            for other in queries.upstream_of(query)
+        )
+
+    def _step(
+        self, query: ContinuousQuery, until: int, error: str, notes: RunNotes | None = None, *, takes: bool
+    ) -> ContinuousQueryAdvanced:
+        state, notes = self._cluster.state, notes or RunNotes()
+        if not supports(state.format, Feature.QUERY_UPKEEP):
+            error = error or (_LOST_BEFORE_FORMAT_5 if notes.losses else "")
+            return ContinuousQueryAdvanced(*query.step, until, takes, error)
+        now = state.precision.from_ns(self._agreed_clock.estimate_ns())
+        return ContinuousQueryAdvanced(*query.step, until, takes, error, notes._replace(time=now))

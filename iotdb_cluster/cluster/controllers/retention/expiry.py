@@ -1,0 +1,147 @@
+"""Expires points by the time to live of their database, device or pattern.
+
+Only the leader of a group looks at the time. It proposes entries that say up to which time a database has
+expired, so all members drop the same points. Expired points never return, even if the time to live is extended. So the
+leader does not rely on its own clock alone: it asks the other nodes for the time, and leaves out recent jumps.
+
+A database that continuous queries or pipes read expires by `requests/continuous/guarded_expiry.py` instead.
+"""
+
+from collections.abc import Mapping
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.raft.events import Propose
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.moves import in_slots
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.entries import Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
+from iotdb_cluster.types.precision import LEAST_TIME, Precision
+from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.ttl_rules import expired_for
+
+log = structlog.get_logger()
+
+STARTING_CHECK_MS = 1_000
+"""A node that does not know the times to live yet looks again so soon, not after a whole interval."""
+
+
+def expired_until(wall_ns: int, ttl_ms: int, precision: Precision) -> int:
+    """The last expired time. The minimum time if points never expire."""
+    if ttl_ms == FOR_EVER:
+        return LEAST_TIME
+    return max(LEAST_TIME, precision.from_ns(wall_ns) - ttl_ms * precision.per_ms - 1)
+
+
+def expiry_of(state: MetaState, wall_ns: int) -> dict[str, int]:
+    """The last expired time of each device or pattern with a time to live."""
+    return {rule: expired_until(wall_ns, ttl_ms, state.precision) for rule, ttl_ms in state.ttl_rules.items()}
+
+
+def expiry_in(database: str, expiry: Mapping[str, int]) -> dict[str, int]:
+    """The same times for the devices of one database, by rules that lie in it."""
+    rules = {database, database + BELOW, *(rule for rule in expiry if is_prefix(database, rule))}
+    return {rule: expired_for(rule, expiry) for rule in sorted(rules)}
+
+
+def expire_plan(state: MetaState, database: str, expiry: Mapping[str, int]) -> ExpirePlan:
+    times = expiry_in(database, expiry)
+    until = min(times.values())
+    if until == max(times.values()):
+        return ExpirePlan(database, until)
+    allows_exceptions = supports(state.format, Feature.DELETION_EXCEPTIONS)
+    return ExpirePlan(database, until, tuple(times.items()), allows_exceptions=allows_exceptions)
+
+
+def has_ttl(state: MetaState, database: str) -> bool:
+    """True if some devices of the database have a time to live that ends."""
+    return bool(state.ttls) and max(expiry_in(database, expiry_of(state, 0)).values()) != LEAST_TIME
+
+
+def needs_guard(state: MetaState, database: str) -> bool:
+    """True if the meta log decides how far a database expires, or is about to."""
+    is_read = state.continuous_queries.guard_of(database) is not None or state.is_read(database)
+    return is_read and supports(state.format, Feature.WAITING_EXPIRY)
+
+
+def is_disk_low(context: Context) -> bool:
+    """True if this node has so little free space that expiry must not wait."""
+    return context.disk.free_bytes() < low_disk_bytes(context.settings.disk_reserve_mb * MIB)
+
+
+class ExpiryController:
+    """`run_retention` drives `run`."""
+
+    def __init__(self, context: Context, cluster: ClusterView, groups: DataGroups) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._groups = groups
+        self._look_at_ms = 0
+
+    @property
+    def due_in_ms(self) -> int:
+        return max(0, self._look_at_ms - self._context.clock.now_ms())
+
+    async def run(self) -> None:
+        """Propose what has expired, at most once in `ttl_check_interval_ms`."""
+        if self.due_in_ms > 0:
+            return
+        context, cluster = self._context, self._cluster
+        interval_ms = context.settings.ttl_check_interval_ms
+        if cluster.member is None or not cluster.member.is_up_to_date:
+            self._look_at_ms = context.clock.now_ms() + min(interval_ms, STARTING_CHECK_MS)
+            return
+        self._look_at_ms = context.clock.now_ms() + interval_ms
+        time_ns = 0
+        if cluster.state.ttls:
+            try:
+                time_ns = await guarded_time_ns(context, cluster)
+                # A time to live may have been lifted meanwhile, and older points written.
+                await cluster.catch_up(Deadline.after(context.clock, context.settings.election_timeout_max_ms))
+            except RequestError as error:
+                log.info("nothing_expires_now", reason=error.message)
+                return
+        context.runtime.call_soon(lambda: self._expire(time_ns))
+
+    def _expire(self, time_ns: int) -> None:
+        """Expire by a time of day; 0 only removes limits that are no longer valid."""
+        meta = self._cluster.member
+        if meta is None or not meta.is_up_to_date or (meta.state.ttls and not time_ns):
+            return
+        for member in self._groups:
+            if member.raft.is_leader and member.raft.has_committed_own_term:
+                self._expire_in(member, expiry_of(meta.state, time_ns))
+
+    def _expire_in(self, member: DataGroupMember, expiry: Mapping[str, int]) -> None:
+        slots, store, state = member.slots.states, member.store, self._cluster.state
+        due: list[ExpirePlan] = []
+        for path in store.databases():
+            # The points of a database that is being restored do not expire yet.
+            if state.database_of(path) != path or not slots.served(path):
+                continue
+            if needs_guard(state, path) and has_ttl(state, path):
+                continue
+            plan = expire_plan(state, path, expiry)
+            known = store.device_expiry_of(path)
+            if known.refused or dict(plan.devices) != known.times or store.expires(path, plan.until):
+                due.append(plan)
+        if due:
+            # The times belong to the generations that the meta log has here, which may be older than the store's.
+            meant = {plan.path: of_generations(state.named_generation(plan.path), encode_plan(plan)) for plan in due}
+            bodies = [in_slots(slots.served(path), plan) for path, plan in meant.items()]
+            payloads = tuple(Payload(member.plan_kind, body) for body in bodies)
+            member.step(Propose(ProposalBatch([Proposal(payloads, (None,) * len(due))]), payloads))

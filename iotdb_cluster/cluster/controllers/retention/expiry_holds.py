@@ -1,0 +1,204 @@
+"""Decides how far a database may expire while continuous queries or pipes have yet to read its points."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
+from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, WaitPause
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, PipeWait, SeenQuery
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.paths import is_prefix, nodes_of
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.ttl_rules import expired_for
+
+_ROUNDS_COUNTED = 3
+"""If two rounds are more than so many intervals apart, the cluster was down for the rest of that time."""
+_LEAST_INTERVAL_MS = 1_000
+"""The thread that runs the rounds does not look more often, whatever `ttl_check_interval_ms` is."""
+
+
+class ExpiryHolds:
+    """The expiry of one guarded database, by one state of the meta group and one time.
+
+    A query holds the points of the devices that it reads, from its first pending window on. A pipe holds those of all
+    devices, from its first pending time on, and all points of a device with a series that it leaves out.
+    """
+
+    def __init__(self, state: MetaState, database: str, time_ns: int) -> None:
+        self._state = state
+        self._database = database
+        self._now = state.precision.from_ns(time_ns)
+        self._guard = state.continuous_queries.guard_of(database) or GuardedExpiry(database)
+        self._pending = PendingWindows(state.continuous_queries, state.precision, self._now)
+        self._readers = state.continuous_queries.readers_of(database)
+        self._pipes = state.pipes.readers_of(database)
+        self._rules = {query.name: sorted(set(_rules_read_by(query, database))) for query in self._readers}
+        self._by_ttl = expiry_in(database, expiry_of(state, time_ns))
+        self._needed = {
+            query.name: max(LEAST_TIME + 1, self._pending.needed_from(query) - self._pending.extra_hold(query))
+            for query in self._readers
+        }
+
+    @property
+    def is_held(self) -> bool:
+        """True if a query has yet to read points that have expired."""
+        return bool(self._holders(self._needed))
+
+    @property
+    def holding_pipes(self) -> list[str]:
+        """The pipes that have yet to send points that have expired."""
+        return [pipe.name for pipe in self._pipes if self._until_unsent(self._by_ttl, [pipe]) != self._by_ttl]
+
+    @property
+    def must_know_until(self) -> int:
+        """The meta group must know all changes up to this time, or else they could be deleted unread.
+
+        That is the end of the last window that the deletion reaches, and of the lines that begin in it.
+        """
+        allowed = self._allowed(self._needed, None)
+        ends = list(allowed.values()) if self._pipes else [LEAST_TIME]
+        for query in self._readers:
+            cut, schedule = self._latest_of(query, allowed), self._pending.schedule_of(query)
+            if cut != LEAST_TIME and (reached := cut + query.reach.max_gap) >= schedule.boundary:
+                ends.append(schedule.end_of(schedule.window_at(reached)) - 1 + query.reach.line_gap)
+        return max(ends)
+
+    def shortest_ttl_of(self, query: ContinuousQuery) -> int | None:
+        """The shortest time to live of the devices that a query reads, in the unit of times. None if they have none."""
+        expired = self._latest_of(query, self._by_ttl)
+        return None if expired == LEAST_TIME else self._now - expired - 1
+
+    def step(
+        self, *, knows_changes: bool, max_wait_s: int, interval_ms: int, is_disk_low: bool = False
+    ) -> ExpiryAllowed:
+        """The entry that allows as much as possible. Rounds are due once in `interval_ms`.
+
+        No point stays longer than `max_wait_s` after it has expired, not counting the time in which no rounds ran.
+        That limit is for queries. A station may be cut off for months, so only a low disk ends the wait for a pipe.
+        """
+        max_wait_s = 0 if is_disk_low else max_wait_s
+        # Changes that are not reported yet may be at any time.
+        needed = self._needed if knows_changes else dict.fromkeys(self._needed, LEAST_TIME + 1)
+        since = self._guard.since if self._guard.waits_for else self._now
+        pause = self._pause(needed, interval_ms) if max_wait_s else WaitPause()
+        max_wait = max_wait_s * self._state.precision.per_second + pause.length
+        allowed = self._allowed(needed, max_wait if self._now - since >= max_wait else None)
+        pipe_wait = PipeWait.LASTS
+        if self._pipes and is_disk_low:
+            pipe_wait = PipeWait.ENDS if knows_changes else PipeWait.ENDS_WITHOUT_REPORT
+        else:
+            allowed = self._until_unsent(allowed, self._pipes, knows_changes=knows_changes)
+        cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}
+        losses = self._losses(cuts, knows_changes=knows_changes)
+        waits_for = tuple(self._holders(needed)) if max_wait else ()
+        guard = GuardedExpiry(self._database, tuple(sorted(allowed.items())))
+        if waits_for:
+            guard = guard._replace(waits_for=waits_for, since=since, pause=pause)
+        basis = self._state.expiry_basis(self._database)
+        ends_guard = not self._state.is_read(self._database)
+        return ExpiryAllowed(guard, basis, self._seen(cuts), tuple(losses), ends_guard, pipe_wait)
+
+    def first_step(self) -> ExpiryAllowed:
+        """The entry that guards the database. Until then it has followed its time to live, which is recorded."""
+        guard = GuardedExpiry(self._database, tuple(sorted(self._by_ttl.items())))
+        return ExpiryAllowed(guard, self._state.expiry_basis(self._database))
+
+    def _losses(self, cuts: Mapping[str, int], *, knows_changes: bool) -> Iterator[Loss]:
+        """The end of an extra hold is no loss by itself. A run reports each reading that it misses."""
+        for query in self._readers:
+            needed = self._pending.needed_from(query) if knows_changes else LEAST_TIME + 1
+            if needed <= cuts[query.name]:
+                reached = min(GREATEST_TIME, cuts[query.name] + query.reach.longest_gap)
+                yield Loss(query.name, LossCause.EXPIRED_UNREAD, self._database, needed, reached)
+
+    def _pause(self, needed: Mapping[str, int], interval_ms: int) -> WaitPause:
+        """The pause of the wait, after this round. No query could read the points while the cluster was down."""
+        if not supports(self._state.format, Feature.EXPIRY_PAUSES):
+            return WaitPause()
+        last_round, length = self._guard.pause
+        if last_round:
+            counted = _ROUNDS_COUNTED * max(interval_ms, _LEAST_INTERVAL_MS) * self._state.precision.per_ms
+            length += max(0, self._now - last_round - counted)
+        # A wait may last for ever, with changing points. A pause matters only until its points have been read.
+        overdue = [self._latest_of(query, self._by_ttl) - needed[query.name] + 1 for query in self._readers]
+        return WaitPause(self._now, min(length, max([0, *overdue])))
+
+    def _holders(self, needed: Mapping[str, int]) -> list[str]:
+        return [query.name for query in self._readers if needed[query.name] <= self._latest_of(query, self._by_ttl)]
+
+    def _allowed(self, needed: Mapping[str, int], max_wait: int | None) -> dict[str, int]:
+        """The last time that may be deleted, by device or pattern."""
+        holds = [(rule, needed[name] - 1) for name in self._holders(needed) for rule in self._rules[name]]
+        allowed: dict[str, int] = {}
+        for rule in {*self._by_ttl, *(rule for rule, _ in holds)}:
+            by_ttl = expired_for(rule, self._by_ttl)
+            time = min([by_ttl, *(time for held, time in holds if _includes(held, rule))])
+            allowed[rule] = time if max_wait is None else max(time, by_ttl - max_wait)
+        return allowed
+
+    def _until_unsent(
+        self, allowed: Mapping[str, int], pipes: Sequence[Pipe], *, knows_changes: bool = True
+    ) -> dict[str, int]:
+        """Allow nothing more from the first time on that a pipe has yet to send."""
+        before = dict(self._guard.allowed)
+        rules = {*allowed, *before, *(device for pipe in pipes for device in pipe.held_devices)}
+        held = {rule: expired_for(rule, allowed) for rule in rules}
+        for pipe in pipes:
+            stopped = pipe.held_rules(rules) if knows_changes else rules
+            for rule in rules:
+                deleted = expired_for(rule, before)
+                held[rule] = min(held[rule], deleted if rule in stopped else pipe.first_pending_after(deleted) - 1)
+        # A held device keeps a rule of its own until it has caught up with the rule above it.
+        for rule in sorted(rules - allowed.keys()):
+            time = held.pop(rule)
+            if time != expired_for(rule, held):
+                held[rule] = time
+        return held
+
+    def _latest_of(self, query: ContinuousQuery, times: Mapping[str, int]) -> int:
+        """The latest of the times of the devices that a query reads."""
+        own = self._rules[query.name]
+        within = [time for rule, time in times.items() if any(_includes(each, rule) for each in own)]
+        return max([LEAST_TIME, *within, *(expired_for(rule, times) for rule in own)])
+
+    def _seen(self, cuts: Mapping[str, int]) -> tuple[SeenQuery, ...]:
+        """The queries on whose progress the step relies."""
+        queries = self._state.continuous_queries
+        upstream = {other.name: other for query in self._readers for other in queries.upstream_of(query)}
+        involved = {query.name: query for query in self._readers} | upstream
+        return tuple(
+            SeenQuery(
+                name,
+                query.first_pending,
+                query.backlog.round if name in upstream else ANY_ROUND,
+                cuts.get(name, LEAST_TIME),
+            )
+            for name, query in sorted(involved.items())
+        )
+
+
+def _rules_read_by(query: ContinuousQuery, database: str) -> Iterator[str]:
+    """Rules within a database that include all devices whose series the query may read there."""
+    for nodes in map(nodes_of, query.reads):
+        # The path ends before the first wildcard, and at the latest before the measurement.
+        fixed = next((at for at, node in enumerate(nodes) if is_wildcard(node)), len(nodes))
+        path = ".".join(nodes[: min(fixed, len(nodes) - 1)])
+        reads_itself = fixed >= len(nodes) - 1
+        reads_below = not reads_itself or nodes[-1] == ANY_NODES
+        if is_prefix(database, path):
+            if reads_itself:
+                yield path
+            if reads_below:
+                yield path + BELOW
+        elif reads_below and is_prefix(path, database):
+            yield from (database, database + BELOW)
+
+
+def _includes(rule: str, other: str) -> bool:
+    """True if all devices of the other rule belong to this one."""
+    above = rule.removesuffix(BELOW)
+    return rule == other or (above != rule and other != above and is_prefix(above, other))

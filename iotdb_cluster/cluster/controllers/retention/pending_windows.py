@@ -1,0 +1,112 @@
+"""Which windows of a continuous query are still to be computed, also because the queries before it are not done."""
+
+from functools import lru_cache
+
+from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.time_zones import zone_of
+
+_FAR_BEHIND_S = 86_400
+
+
+def statement_of(query: ContinuousQuery, precision: Precision) -> CreateContinuousQuery:
+    return _parsed(query.statement, query.time_zone, query.created, precision)
+
+
+@lru_cache(1_024)
+def _parsed(text: str, time_zone: str, created: int, precision: Precision) -> CreateContinuousQuery:
+    statement = parse(text, CURRENT, zone=zone_of(time_zone), now=created, precision=precision)
+    assert isinstance(statement, CreateContinuousQuery), "the text was parsed before it was stored"
+    return statement
+
+
+def first_changed(query: ContinuousQuery, schedule: Schedule, window: int) -> int:
+    """The start of the first window whose result a point may change that comes from the start of this one on."""
+    start = schedule.start_of(window)
+    if not query.reach.line_gap:
+        return start
+    return schedule.start_of(schedule.window_at(start - query.reach.line_gap - query.look_back))
+
+
+def first_needed(query: ContinuousQuery, schedule: Schedule, window: int) -> int:
+    """The time of the first point that a query may need, while its windows from this one on are pending."""
+    return max(ALL_TIMES.first + 1, first_changed(query, schedule, window) - query.reach.max_gap)
+
+
+class PendingWindows:
+    """Answers for one state of the meta group, at the time `now`."""
+
+    def __init__(self, queries: ContinuousQueries, precision: Precision, now: int) -> None:
+        self._queries = queries
+        self._precision = precision
+        self._now = now
+        self._firsts: dict[tuple[str, bool], int] = {}
+
+    def schedule_of(self, query: ContinuousQuery) -> Schedule:
+        return statement_of(query, self._precision).schedule
+
+    def needed_from(self, query: ContinuousQuery) -> int:
+        """The time from which on the query still needs the points of its sources."""
+        return first_needed(query, self.schedule_of(query), self._first_window(query, only_due=False))
+
+    def extra_hold(self, query: ContinuousQuery) -> int:
+        """For how long before `needed_from` the query holds the readings that `increase` bridges from.
+
+        It does so only while it is far behind, as with its history. Otherwise a short TTL would never take effect.
+        """
+        extra = query.reach.longest_gap - query.reach.max_gap
+        return extra if extra and self.lag_seconds(query) > _FAR_BEHIND_S else 0
+
+    def computed_until(self, query: ContinuousQuery) -> int:
+        """The start of the first window that is not computed, or has to be computed again."""
+        schedule = self.schedule_of(query)
+        # Windows that were computed while the clock was ahead do not count, because their points are yet to come.
+        return schedule.start_of(min(self._first_window(query, only_due=True), schedule.due(self._now)))
+
+    def is_behind(self, query: ContinuousQuery) -> bool:
+        """True if a window that is due is still to be computed."""
+        return self._first_window(query, only_due=True) < self.schedule_of(query).due(self._now)
+
+    def lag_seconds(self, query: ContinuousQuery) -> float:
+        """The time since the end of the first window that is due, and is still to be computed."""
+        if not self.is_behind(query):
+            return 0
+        return self._seconds_since(self._ready_at(query, self._first_window(query, only_due=True)))
+
+    def busy_seconds(self, query: ContinuousQuery) -> float:
+        """How long the query has had due work without catching up.
+
+        Unlike the lag, it is short for one old point, and for a stream of late points that the query keeps up with.
+        """
+        schedule, taken, taken_at = self.schedule_of(query), query.backlog.taken, query.upkeep.taken_at
+        if not taken_at:  # Before format 5, only the windows that were never computed have a known age.
+            taken = tuple(span for span in taken if span.last == ALL_TIMES.last and not span.deleted)
+        window = schedule.window_at(min(self._now, *(span.first for span in taken)))
+        if window >= schedule.due(self._now):
+            return 0
+        return self._seconds_since(max(query.created, taken_at, schedule.due_at(window)))
+
+    def _first_window(self, query: ContinuousQuery, *, only_due: bool) -> int:
+        """With `only_due`, a query before this one counts only if it is behind."""
+        key = query.name, only_due
+        if key not in self._firsts:
+            first = query.first_pending
+            for feeder in self._queries.feeders_of(query):
+                if not only_due or self.is_behind(feeder):
+                    window = self._first_window(feeder, only_due=only_due)
+                    next_result = first_changed(feeder, self.schedule_of(feeder), window)
+                    first = min(first, next_result - query.look_back)
+            self._firsts[key] = self.schedule_of(query).window_at(first)
+        return self._firsts[key]
+
+    def _ready_at(self, query: ContinuousQuery, window: int) -> int:
+        schedule = self.schedule_of(query)
+        return schedule.end_of(window) + schedule.delay
+
+    def _seconds_since(self, time: int) -> float:
+        return (self._now - time) / self._precision.per_ms / 1_000

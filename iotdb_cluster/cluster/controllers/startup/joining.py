@@ -1,0 +1,144 @@
+"""Adds this node to an existing cluster (docs/internals/life-cycle.md, "Node")."""
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
+from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.peers import AGREE, IDENTIFIER_CONFLICT
+from iotdb_cluster.errors import MalformedInput, NotAuthenticated, RemoteError, RequestError, StartRefused
+from iotdb_cluster.pending import Pending, pause
+from iotdb_cluster.protocol.payloads.tables import decode_table
+from iotdb_cluster.storage.partition.zones import IDENTIFIERS
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.introduction import Introduction
+
+log = structlog.get_logger()
+
+ASK_MS = 500
+"""The pause between two rounds of questions to the seed nodes."""
+
+
+class Joiner:
+    """Asks the seed nodes in turn to add this node, until its own copy of the meta log includes it.
+
+    The first node of a cluster is its own only seed node. Its successor asks the members that call its address instead.
+    No other node does so: its seed nodes may only be slow, and the callers may belong to another cluster.
+    """
+
+    def __init__(
+        self, context: Context, cluster: ClusterView, introductions: Introductions, others: OtherClusters, node: OwnNode
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._introductions = introductions
+        self._others = others
+        self._node = node
+        self._is_removed = False
+        self._has_found_cluster = False
+        self._said: dict[tuple[str, int], str] = {}
+
+    async def run(self, end: Pending[None]) -> None:
+        """Return when the node is on the ring or removed, or after `end`.
+
+        Raises `StartRefused` if all seed nodes refuse it.
+        """
+        own = self._context.me.meta_address
+        seeds = [(seed.ip, seed.meta_port) for seed in self._context.settings.seeds if (seed.ip, seed.meta_port) != own]
+        listening = Deadline.after(self._context.clock, self._context.settings.member_call_ms)
+        asks_callers = not seeds
+        while not self._is_in and not end.done:
+            refusals: list[str] = []
+            was_heard = False
+            for seed in seeds:
+                refusal, is_welcome = await self._ask(*seed)
+                was_heard = was_heard or is_welcome
+                refusals += [refusal] if refusal is not None else []
+                if self._is_in or self._is_removed:
+                    return
+            callers = await self._calling_members() if asks_callers else []
+            if unasked := [address for address in callers if address not in seeds]:
+                seeds += unasked
+                continue
+            if not was_heard and not self._cluster.state.is_bootstrapped:
+                if refusals:
+                    raise StartRefused(f"this node can't join: {refusals[0]}")
+                if not seeds and listening.has_passed(self._context.clock.now_ms()):
+                    raise StartRefused(
+                        "seed_nodes names no other node, and no cluster calls this address: it must name nodes of the "
+                        "cluster that is to be joined"
+                    )
+            await pause(Deadline.after(self._context.clock, ASK_MS), end)
+
+    async def _calling_members(self) -> list[tuple[str, int]]:
+        if self._has_found_cluster or self._cluster.state.is_bootstrapped:
+            return []
+        await self._others.call_back()
+        return [each.node.meta_address for each in self._others.callers]
+
+    @property
+    def _is_in(self) -> bool:
+        table = self._cluster.state.table
+        return table is not None and self._context.me in table.nodes
+
+    async def _ask(self, ip: str, meta_port: int) -> tuple[str | None, bool]:
+        """Ask a seed node. Returns its final refusal, if any, and whether it may still add this node."""
+        context = self._context
+        try:
+            peer = await context.peers.introduce(ip, meta_port, context.settings.raft_call_timeout_ms)
+        except NotAuthenticated as error:
+            self._say(ip, meta_port, error.message)
+            return error.message, False
+        except RequestError as error:
+            self._say(ip, meta_port, f"no answer: {error.message}")
+            return None, False
+        if peer.removed_at is not None:
+            self._is_removed = True
+            self._node.removed(peer.removed_at)
+            return None, False
+        fault = self._introductions.fault_of_answer(None, peer)
+        if fault is not None:
+            self._say(ip, meta_port, fault)
+            return fault, False
+        if peer.blind:
+            self._say(ip, meta_port, f"{peer.node} knows no cluster yet")
+            return None, True
+        self._has_found_cluster = True
+        try:
+            await self._ask_to_be_added(peer)
+        except RemoteError as refusal:
+            self._say(ip, meta_port, refusal.message)
+        except RequestError as error:
+            self._say(ip, meta_port, f"no answer: {error.message}")
+        return None, True
+
+    async def _ask_to_be_added(self, peer: Introduction) -> None:
+        context, seed = self._context, peer.node
+        answer, table = await context.peers.add_node(seed, context.me)
+        self._say(*seed.meta_address, f"{seed} answers {answer}")
+        if answer == IDENTIFIER_CONFLICT:
+            has_zones = supports(peer.required_format, Feature.ZONES)
+            among = await context.peers.find_place(seed, self._introductions.own()) if has_zones else IDENTIFIERS
+            await self._node.take_new_identifier(among)
+        elif answer == AGREE and table is not None:
+            self._meet_nodes(table)
+
+    def _meet_nodes(self, table: bytes) -> None:
+        """Remember the addresses in a partition table, to find the nodes of the cluster."""
+        try:
+            layout = decode_table(table)
+        except MalformedInput as error:
+            log.warning("partition_table_not_understood", reason=str(error))
+            return
+        for node, _ in layout.nodes:
+            self._node.remember_address(node)
+
+    def _say(self, ip: str, meta_port: int, what: str) -> None:
+        """Log the answer of a seed node when it changes."""
+        if self._said.get((ip, meta_port)) != what:
+            self._said[ip, meta_port] = what
+            self._node.waits_for = {**self._node.waits_for, f"{ip}:{meta_port}": what}
+            log.info("asked_to_be_added", seed=f"{ip}:{meta_port}", outcome=what)

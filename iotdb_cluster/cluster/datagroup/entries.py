@@ -1,0 +1,114 @@
+"""Decodes the committed entries of a data group's log, of every format, and applies them to its store."""
+
+from collections.abc import Collection
+from dataclasses import replace
+from typing import NamedTuple
+
+from iotdb_cluster.cluster.datagroup.generations import check_generations
+from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.errors import MalformedInput, UnreadableEntry
+from iotdb_cluster.protocol.payloads.entries import decode_close_file
+from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.moves import GroupStep, named_slots, read_adoption, read_step
+from iotdb_cluster.protocol.payloads.plans import decode_plan, with_stored_names
+from iotdb_cluster.storage.partition.moves import DROPPED_AFTER, Adoption, GroupSlots, MoveStep
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.entries import CloseFile, Entry, EntryKind
+from iotdb_cluster.types.format_1 import respelled
+from iotdb_cluster.types.generations import OLD_GENERATION, Named
+from iotdb_cluster.types.identity import EntryId, Slot
+from iotdb_cluster.types.plans import Plan
+
+
+class RoutedPlan(NamedTuple):
+    """A plan with the slots of spread databases that it names, which are sorted, and with its generations."""
+
+    slots: tuple[Slot, ...]
+    generations: Named
+    plan: Plan
+
+
+Change = Plan | RoutedPlan | GroupStep | Adoption | CloseFile | None
+
+
+def routed(slots: tuple[Slot, ...], generations: Named, plan: Plan) -> Plan | RoutedPlan:
+    return RoutedPlan(slots, generations, plan) if slots or generations else plan
+
+
+def decode_entry(entry: Entry) -> Change:
+    """What an entry does to the store; None if it only concerns Raft. Raises `UnreadableEntry`.
+
+    A plan is translated so that the rules of this release give it the effect that it had for its writer.
+    """
+    try:
+        match entry.kind:
+            case EntryKind.PLAN_3 | EntryKind.PLAN_4 | EntryKind.PLAN_5 | EntryKind.PLAN_6 | EntryKind.PLAN_7:
+                slots, body = named_slots(entry.body)
+                generations, offset = named_generations(body)
+                return routed(slots, generations, decode_plan(body, offset))
+            case EntryKind.PHYSICAL_PLAN:
+                return with_stored_names(decode_plan(entry.body), respelled)
+            case EntryKind.MOVE_STEP:
+                step = read_step(entry.body)
+                if step.kind is MoveStep.INSTALL:
+                    MoveContent.decode(step.content)
+                return step
+            case EntryKind.SPREAD:
+                return read_adoption(entry.body)
+            case EntryKind.CLOSE_FILE:
+                return decode_close_file(entry.body)
+            case EntryKind.EMPTY_CONTENT | EntryKind.TERM_START | EntryKind.MEMBERSHIP:
+                return None
+            case _:
+                raise MalformedInput("a data group has no such entry")
+    except MalformedInput as error:
+        raise UnreadableEntry(entry.index, entry.kind, error) from error
+
+
+def apply_change(store: GroupStore, slots: HeldSlots, entry_id: EntryId, change: Change) -> None:
+    """Apply a decoded entry. A `RequestError` is its outcome."""
+    store.mark_applied(entry_id)
+    if isinstance(change, GroupStep):
+        _apply_step(store, slots, entry_id, change)
+    elif isinstance(change, Adoption):
+        # A DROP that was cut short may have left devices here, which now belong to other groups.
+        new = [slot for path in slots.adopt(change) for slot in slots.states.slot_map.slots_of(path)]
+        _release(store, slots, entry_id, [slot for slot in new if not slots.states.state_of(slot).is_held])
+    elif isinstance(change, CloseFile):
+        store.close_file(entry_id, change.database)
+    elif isinstance(change, RoutedPlan):
+        named, generations, plan = change
+        slots.check(plan, named)
+        check_generations(store, slots, plan, generations)
+        store.apply(entry_id, plan, slots.deleted_buckets(plan, named), max(generations, default=OLD_GENERATION))
+    elif change is not None:
+        slots.check(change)
+        check_generations(store, slots, change, ())
+        store.apply(entry_id, change)
+
+
+def _apply_step(store: GroupStore, slots: HeldSlots, entry_id: EntryId, step: GroupStep) -> None:
+    changed = slots.apply(step)
+    if step.kind is MoveStep.INSTALL and changed:
+        content = installed_content(step, slots.states, changed)
+        store.install_move(entry_id, step.move, content, slots.states.slot_map.spread)
+    if step.kind in DROPPED_AFTER:
+        _release(store, slots, entry_id, changed)
+    if step.kind in (MoveStep.OPEN, MoveStep.DISCARD):
+        store.end_move(entry_id, step.move)
+
+
+def installed_content(step: GroupStep, slots: GroupSlots, changed: Collection[Slot]) -> MoveContent:
+    """The databases of an install entry in the slots that it has changed."""
+    content, wanted = MoveContent.decode(step.content), set(changed)
+    moved = [group for group in content.databases if not wanted.isdisjoint(slots.slot_map.slots_of(group.path))]
+    return replace(content, databases=tuple(moved))
+
+
+def _release(store: GroupStore, slots: HeldSlots, entry_id: EntryId, gone: Collection[Slot]) -> None:
+    for path, buckets in slots.in_slots(gone).items():
+        if buckets and slots.states.held(path):
+            store.release_buckets(entry_id, path, buckets)
+        else:
+            store.release_databases(entry_id, [path])

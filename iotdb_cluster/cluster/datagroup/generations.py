@@ -1,0 +1,71 @@
+"""Keeps a plan from affecting other generations than those that it names (docs/internals/generations.md)."""
+
+from collections.abc import Iterable
+from typing import assert_never
+
+from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
+from iotdb_cluster.errors import MetadataRefused
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.block import database_runs
+from iotdb_cluster.types.generations import DatabaseChanged, Named, named
+from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.plans import (
+    BlockListPlan,
+    BlockPlan,
+    ChangePropertiesPlan,
+    CheckReportedPlan,
+    CreateSeriesPlan,
+    CreateTimeseriesPlan,
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    InsertPlan,
+    Plan,
+    SetStorageGroupPlan,
+    SetTtlPlan,
+    TabletPlan,
+    TakeChangesPlan,
+    WidenPlan,
+)
+
+
+def check_generations(store: GroupStore, slots: HeldSlots, plan: Plan, generations: Named) -> None:
+    """Raise an error unless the databases that a plan concerns here have just the generations that it names."""
+    if isinstance(plan, SetStorageGroupPlan) or not (generations or store.has_generations):
+        # A creation leaves an existing database as it is. Its leader makes sure that it never follows the purge.
+        return
+    if named(map(store.generation_of, _databases_of(plan, slots))) == generations:
+        return
+    if isinstance(plan, DeleteStorageGroupPlan):
+        # There is nothing to purge. As in a group that never had the database, it must not be sent again.
+        raise MetadataRefused(f"this generation of {plan.path} is not a database here")
+    raise other_generation()
+
+
+def other_generation() -> DatabaseChanged:
+    """The refusal of a plan for another generation."""
+    return DatabaseChanged(
+        "the database of this request was dropped, or an earlier one of its name is still being deleted"
+    )
+
+
+def _databases_of(plan: Plan, slots: HeldSlots) -> Iterable[str]:
+    match plan:
+        case InsertPlan() | TabletPlan():
+            return (slots.owner(plan.device or "") or "",)
+        case BlockPlan() | BlockListPlan() if plan.database == ROOT:
+            runs = (run for block in plan.blocks for run in database_runs(block.devices, slots.owner))
+            return {owner for owner, _, _ in runs if owner}
+        case BlockPlan() | BlockListPlan() | CreateSeriesPlan():
+            return (plan.database,)
+        case DeletePlan() | DeleteTimeseriesPlan():
+            return slots.databases_met(plan.path)
+        case CreateTimeseriesPlan() | ChangePropertiesPlan() | WidenPlan():
+            return (slots.owner(plan.path) or "",)
+        case SetStorageGroupPlan() | DeleteStorageGroupPlan() | SetTtlPlan():
+            return (plan.path,)
+        case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
+            return (plan.path,)
+        case _:
+            assert_never(plan)

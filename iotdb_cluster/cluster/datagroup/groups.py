@@ -1,0 +1,89 @@
+"""The data groups that this node is in."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.replication.runtime import Runtime
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.identity import GroupId
+
+SHARE_EVERY_MS = 50
+"""How often the memory limit is divided anew. In each turn, that would slow down small writes."""
+
+
+class DataGroups:
+    """Changed only in a turn, read by any thread."""
+
+    def __init__(self, runtime: Runtime, memtable_limit_bytes: int) -> None:
+        """The groups share the memory limit by their use."""
+        self._runtime = runtime
+        self._memtable_limit_bytes = memtable_limit_bytes
+        self._members: dict[GroupId, DataGroupMember] = {}
+        """Replaced with each change, so that readers need no lock."""
+        self._share_at_ms = 0
+        runtime.after_turns(self._after_turn)
+
+    def __iter__(self) -> Iterator[DataGroupMember]:
+        """The members, ascending by header."""
+        return iter(self._members.values())
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    def get(self, group: GroupId) -> DataGroupMember | None:
+        """The member of a group for Raft calls, even if its replica is still empty."""
+        return self._members.get(group)
+
+    def serving(self, group: GroupId) -> DataGroupMember | None:
+        """The member of a group, or None while its replica is still empty: then other nodes have the data."""
+        member = self._members.get(group)
+        return None if member is None or member.raft.membership is None else member
+
+    def reading(self, group: GroupId) -> DataGroupMember | None:
+        """Like `serving`, but None if a file here is damaged and other nodes have the data."""
+        member = self.serving(group)
+        if member is None or member.raft.membership is None or member.store.damage is None:
+            return member
+        return member if len(member.raft.membership.all_voters) == 1 else None
+
+    def note_damage(self, path: str, why: str) -> None:
+        """A data file of this node, `data/GROUP/...`, is damaged. Its group will be repaired."""
+        member, name = self._owner_of(path)
+        if member is not None:
+            member.store.note_damage(name, why)
+
+    def data_file_at(self, path: str) -> DataFile | None:
+        """The file at `data/GROUP/...` according to its manifest; None if that does not name it."""
+        member, name = self._owner_of(path)
+        return None if member is None else member.store.data_file(name)
+
+    def _owner_of(self, path: str) -> tuple[DataGroupMember | None, str]:
+        """The member with the directory of a file, and the path inside that directory."""
+        _, group, name = path.split("/", 2)
+        return self._members.get(GroupId(int(group))), name
+
+    def add(self, member: DataGroupMember) -> None:
+        self._members = dict(sorted({**self._members, member.group: member}.items()))
+        self._share_memory()
+        self._runtime.add(member)
+
+    def remove(self, group: GroupId) -> None:
+        self._runtime.remove(group)
+        self._members = {each: member for each, member in self._members.items() if each != group}
+        self._share_memory()
+
+    def _after_turn(self, now_ms: int) -> None:
+        if now_ms >= self._share_at_ms:
+            self._share_at_ms = now_ms + SHARE_EVERY_MS
+            self._share_memory()
+
+    def _share_memory(self) -> None:
+        """Each group may fill what the others leave free, and at least an equal share.
+
+        So once the node's memory is full, the groups that have more than an equal share flush. Often one group gets all
+        writes. With all the memory, it writes fewer and larger files, which need fewer compactions.
+        """
+        used = [(member.store, member.store.memory_bytes) for member in self]
+        free_bytes = self._memtable_limit_bytes - sum([own_bytes for _, own_bytes in used])
+        for store, own_bytes in used:
+            store.memtable_limit_bytes = max(self._memtable_limit_bytes // len(used), own_bytes + free_bytes)

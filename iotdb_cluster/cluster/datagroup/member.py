@@ -1,0 +1,436 @@
+"""A member of a data group, which applies the group's log to a store of time series."""
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from threading import Lock
+from typing import cast
+
+import numpy as np
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, is_mistyped, mistyped_rows
+from iotdb_cluster.cluster.datagroup.entries import Change, apply_change, decode_entry
+from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, slots_in
+from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
+from iotdb_cluster.cluster.datagroup.planning import PlannedBlock, Planner, Prepared
+from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.cluster.datagroup.room import DiskRoom
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender, file_snapshots
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.events import Event, Received, SnapshotInstalled
+from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, Proposal
+from iotdb_cluster.errors import Busy, RequestError, RowsNotWritten, UnknownGroup
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.protocol.payloads.generations import named_generations, of_generations
+from iotdb_cluster.protocol.payloads.moves import GroupStep, in_slots, named_slots
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.protocol.payloads.snapshots import encode_file_snapshot
+from iotdb_cluster.storage.columns.block_rows import chosen_rows
+from iotdb_cluster.storage.partition.moves import GroupSlots, MoveRecord, MoveStep, Role
+from iotdb_cluster.storage.partition.slots import SlotMap
+from iotdb_cluster.storage.timeseries.jobs.flush import Job
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.buckets import BucketSplit
+from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
+from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.plans import BlockPlan
+from iotdb_cluster.types.sizes import MIB
+
+log = structlog.get_logger()
+
+MOVE_FLUSH_BYTES = 8 * MIB
+"""A bulk copy flushes first only if this much is in memory, because every flush creates small files."""
+
+OFFER_WAIT_S = 2
+"""How long an offer of a move's files waits for another one to end."""
+
+CALL_MAX_BYTES = 4_096
+"""The size of a call that sends an entry to a follower, without the entry itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeHooks:
+    database_of: Callable[[str], str | None]
+    """Returns the database of a path, according to the applied meta log."""
+    generation_of: Callable[[str], Generation | None]
+    """Returns the generation of a database in the applied meta log, or None if it does not exist."""
+    slot_map: Callable[[], SlotMap]
+    splits: Callable[[GroupId], Mapping[str, BucketSplit]]
+    """How a group must divide its files for the planned moves."""
+    meta_catch_up: Callable[[Deadline], Awaitable[None]]
+    install_wanted: Callable[[GroupId, GroupStep], None]
+    """Called for an install entry whose files are not here yet."""
+    is_fence_up: Callable[[], bool]
+    """True while writers wait for the move of a slot, in any group."""
+    cluster_format: Callable[[], int]
+    require_format: Callable[[int], None]
+    """Called before entries of this format become durable."""
+    sender: SnapshotSender
+    receiver: SnapshotReceiver
+    readers: Readers
+
+
+class CreationOutdated(NotLeader):
+    """A database that the plans would create here was dropped or spread while they were prepared.
+
+    They had no effect. The sender repeats them as after a change of the leader, so they are prepared again.
+    """
+
+
+class DataGroupMember(RaftMember):
+    """Proposes plans, and applies the log to `store`.
+
+    This is the state behind the Thrift service `TSDataService`, whose handler is `services.peers.data.DataService`.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        header: Node,
+        raft: Raft,
+        store: GroupStore,
+        hooks: NodeHooks,
+        bootstrap_slots: Sequence[Slot],
+    ) -> None:
+        super().__init__(context, GroupId(header.identifier), header, raft)
+        self.store = store
+        self.slots = HeldSlots(bootstrap_slots, store.has_database, store.databases)
+        if store.context:
+            self.slots.restore(store.context)
+        self.applied = max(self.applied, store.covered)
+        self._planner = Planner(
+            holds_database=store.has_database,
+            matches=lambda pattern: bool(store.series(pattern)),
+            database_of=hooks.database_of,
+            auto_create=context.settings.enable_auto_create_schema,
+            known_series=store.known_series,
+            has_series=store.has_series,
+            entry_max_bytes=context.settings.frame_max_mb * MIB - CALL_MAX_BYTES,
+            generation_of=hooks.generation_of,
+        )
+        self._hooks = hooks
+        self._offering = Lock()
+        self.installs = LoggedInstalls(raft.log)
+        self.room = DiskRoom(context, self.group)
+        self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, self._format, hooks.splits)
+        self.moves = GroupMoveState(
+            self,
+            self.slots,
+            hooks.sender,
+            hooks.database_of,
+            self.flushing.request,
+            partial(hooks.install_wanted, self.group),
+        )
+
+    # -- plans -------------------------------------------------------------------------------------------------------
+
+    async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
+        """Propose plans, each after the entries that it needs, and return an outcome for each.
+
+        Raise `NotLeader` if this member does not lead, and `OutcomeUnknown` after a timeout.
+        """
+        if not self.raft.is_leader:
+            # The sender takes any outcome for the leader's, and asks this member first from then on. So a follower
+            # must not refuse plans because of its own state, such as a full disk or a fence that has ended since.
+            raise NotLeader(f"this member does not lead group {self.group}", self.raft.leader)
+        moving = self.moves.refusals(plans)
+        if moving:
+            served = [data for position, data in enumerate(plans) if position not in moving]
+            served_outcomes = iter(await self.execute(served, deadline) if served else [])
+            return [moving[position] if position in moving else next(served_outcomes) for position in range(len(plans))]
+        prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
+        if prepared.may_be_behind():
+            # The node that sent the plan may know a newer database, and a new leader may not have applied all
+            # acknowledged entries. So catch up with both logs, then prepare the plans again.
+            await self._hooks.meta_catch_up(deadline)
+            await self.wait_applied(await self.local_read_index(deadline), deadline)
+            if self.moves.refusals(plans):
+                return await self.execute(plans, deadline)  # the database has moved away
+            prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
+        applied = await self._propose_prepared(prepared, deadline) if prepared.payloads else []
+        outcomes = prepared.outcomes(applied)
+        if not any(applied):
+            return outcomes
+        for position, result in enumerate(prepared.results):
+            if (
+                isinstance(result, PlannedBlock)
+                and result.position is not None
+                and applied[result.position] is not None
+            ):
+                outcomes[position] = await self._retry_mistyped(
+                    plans[position], result.prepared, applied[result.position], outcomes[position], deadline
+                )
+            elif isinstance(result, int) and is_mistyped(applied[result]):
+                outcomes[position] = await self._retry_tablet(plans[position], deadline)
+        return outcomes
+
+    async def _retry_tablet(self, data: bytes, deadline: Deadline) -> Outcome:
+        """A tablet has no gaps. So if a series was widened while it was on its way, none of its rows was written."""
+        try:
+            return (await self.execute([data], deadline))[0]
+        except RequestError as failure:
+            return failure
+
+    async def _retry_mistyped(
+        self, data: bytes, prepared: PreparedBlock, applied: Outcome, outcome: Outcome, deadline: Deadline
+    ) -> Outcome:
+        """Write the mistyped rows of a block again, and return the outcome of the whole block."""
+        rows = mistyped_rows(prepared, applied)
+        if not rows:
+            return outcome
+        assert isinstance(outcome, RowsNotWritten)
+        slots, data = named_slots(data)
+        generations, offset = named_generations(data)
+        plan = cast(BlockPlan, decode_plan(data, offset))
+        again = encode_plan(BlockPlan(plan.database, chosen_rows(plan.block, np.array(rows))))
+        found: Outcome
+        try:
+            (found,) = await self.execute([in_slots(slots, of_generations(generations, again))], deadline)
+        except RequestError as failure:
+            # Report it for these rows only. If it were raised, the caller would take all rows and plans for unwritten.
+            found = failure
+        retried = set(rows)
+        others = [(error, [row for row in refused if row not in retried]) for error, refused in outcome.refusals]
+        refusals = [(error, refused) for error, refused in others if refused]
+        if isinstance(found, RowsNotWritten):
+            refusals += [(error, [rows[row] for row in refused]) for error, refused in found.refusals]
+        elif found is not None:
+            refusals.append((found, rows))
+        return RowsNotWritten(refusals) if refusals else None
+
+    async def _propose_prepared(self, prepared: Prepared, deadline: Deadline) -> list[Outcome]:
+        """Propose payloads. They create and delete databases in the order of the meta log.
+
+        The meta group deletes a database first. This node applies that before it proposes the deletion here, and
+        it proposes a creation only while its generation lives. So a creation never follows the deletion. A leader
+        of an earlier term cannot append any more, and a leader of a later term asks the meta group again.
+        """
+        term, created = self.raft.term, prepared.databases
+        if created or prepared.deletes_database:
+            await self._hooks.meta_catch_up(deadline)
+        if not created:
+            return await self.propose(prepared.payloads, deadline, prepared.plans)
+        proposal = Proposal(tuple(prepared.payloads), tuple(prepared.plans))
+        self.context.runtime.call_soon(lambda: self._propose_creation(created, term, proposal))
+        return await self.outcomes_of(proposal, deadline)
+
+    def _propose_creation(self, databases: Mapping[str, Generation], term: Term, proposal: Proposal) -> None:
+        gone = sorted(path for path, created in databases.items() if self._hooks.generation_of(path) != created)
+        spread, adopted = self._hooks.slot_map().is_spread, self.slots.states.slot_map.is_spread
+        leader = self.raft.leader
+        if any(spread(path) and not adopted(path) for path in databases):
+            # The sender may not know yet that the database is spread, and may have sent all its devices to this group.
+            refusal: NotLeader = CreationOutdated("a new database is being spread; the call had no effect", leader)
+        elif gone:
+            refusal = CreationOutdated(f"{gone[0]} is no longer a database; the call had no effect", leader)
+        elif not self.raft.is_leader or self.raft.term != term:
+            refusal = NotLeader("this member does not lead the group any more; the call had no effect", leader)
+        else:
+            self.context.runtime.propose(self.group, proposal)
+            return
+        proposal.pending.fail(refusal)
+
+    def step_all(self, events: Sequence[Event], now_ms: int) -> None:
+        """Step events, but refuse entries if the disk is nearly full or if files of an install are missing."""
+        if Received in map(type, events):
+            events = [event for event in events if type(event) is not Received or not self._is_refused(event)]
+        super().step_all(events, now_ms)
+        self.installs.forget_dropped()
+
+    def _is_refused(self, event: Received) -> bool:
+        if not isinstance(event.message, AppendRequest):
+            if isinstance(event.message, Heartbeat):
+                self.room.note_leader_commit(event.message.commit_index, self.context.clock.now_ms())
+            return False
+        refusal = self.room.refuses(event.message) or self.moves.lacks_files(event.message)
+        if refusal is None:
+            return False
+        assert isinstance(event.token, Pending)
+        event.token.fail(refusal)
+        return True
+
+    def apply_entry(self, entry: Entry) -> Outcome:
+        if entry.index <= self.store.covered.index:
+            return None  # the log is applied again after a start, but the files contain this entry
+        proposed = cast(Change, self._waiting.plan_of(entry))
+        change = decode_entry(entry) if proposed is None else proposed
+        before = self.store.applied_points
+        try:
+            if isinstance(change, GroupStep):
+                self.moves.apply(entry.id, change)
+                # The kind of an install entry does not show that it brings generations.
+                self._hooks.require_format(self._format())
+            else:
+                apply_change(self.store, self.slots, entry.id, change)
+        except RequestError as outcome:
+            return outcome
+        finally:
+            self.context.metrics.points_applied += self.store.applied_points - before
+        return None
+
+    @property
+    def plan_kind(self) -> int:
+        """The kind of entry for new plans. It names the format of the cluster."""
+        return PLAN_KINDS[self._format()]
+
+    def _format(self) -> int:
+        """The format of the cluster. An adoption or a generation proves a format, even if the meta log lags here."""
+        proven = Feature.SPREAD_DATABASES.first_format if self.slots.states.slot_map.spread else 0
+        if self.store.has_generations:
+            proven = Feature.DATABASE_GENERATIONS.first_format
+        return max(self._hooks.cluster_format(), proven)
+
+    def end_move(self, move: int) -> None:
+        """In a turn, delete the staged files of a move. This replica must have passed its last step."""
+        if not self.is_closed:
+            self.store.end_move(self.applied, move)
+
+    async def catch_up(self, deadline: Deadline, consistency: str | None = None) -> None:
+        """Wait until a local read is fresh enough: `strong` is linearizable, `mid` lags a little, `weak` may lag."""
+        level = consistency or self.context.settings.read_consistency
+        if not self.raft.has_heard_leader:
+            # It has not heard from a leader since its start, so it may be behind by any number of entries.
+            level = "strong"
+        if level == "weak":
+            return
+        if level == "mid":
+            # Under load, a follower receives entries long before it hears that they are committed.
+            lag = max(self.raft.known_commit_index, self.raft.last_id.index) - self.applied.index
+            if lag <= self.context.settings.mid_lag_max_entries:
+                return
+        await self.wait_applied(await self.read_index(deadline), deadline)
+
+    def after_turn(self, now_ms: int) -> None:
+        self.room.report_to(self.raft.leader, now_ms)
+        self.flushing.after_turn()
+
+    def flush_soon(self) -> None:
+        """Flush after this turn, even if no limit is reached. For any thread."""
+        self.context.runtime.call_soon(self.flushing.request)
+
+    # -- snapshots ---------------------------------------------------------------------------------------------------
+
+    def send_snapshot(self, to: Node, at_least: LogIndex) -> None:
+        self._hooks.sender.send(self, to, at_least)
+
+    def entries_saved(self, entries: Sequence[Entry]) -> None:
+        """The leader's log continues where this one ended, so this member needs no snapshot."""
+        self._hooks.receiver.discard_pulled(self)
+        self._hooks.require_format(format_of(entries))
+        self.installs.add(entries)
+
+    async def receive_snapshot(self, data: bytes) -> None:
+        await self._hooks.receiver.receive(self, data)
+
+    def begin_install(self, manifest: Manifest, staged: Mapping[str, str], installed: Pending[None]) -> None:
+        """Replace the content of the store by a snapshot. The member is suspended meanwhile."""
+        if self.is_closed:
+            installed.fail(UnknownGroup("this node left the group"))
+            return
+        if manifest.covered.index <= self.raft.commit_index:
+            installed.resolve(None)
+            return
+        try:
+            slots_in(manifest.context)
+        except RequestError as refusal:
+            installed.fail(refusal)
+            return
+        if self.flushing.is_busy:
+            installed.fail(Busy("the store is being flushed or compacted: send the snapshot again"))
+            return
+        self.check_snapshot(manifest.covered)
+        self._hooks.require_format(manifest.format)
+        job = self.store.begin_install(manifest, staged)
+        self.suspend()
+        self.flushing.run(job, lambda: self._finish_install(job, manifest, installed))
+
+    def _finish_install(self, job: Job, manifest: Manifest, installed: Pending[None]) -> None:
+        # Hold no slots while the content is replaced. Concurrent queries then fail, instead of finding no points.
+        before, self.slots.states = self.slots.states, GroupSlots()
+        try:
+            job.finish()
+        except RequestError as refusal:
+            self.slots.states = before
+            self.resume()
+            installed.fail(refusal)
+            return
+        membership, _ = Membership.decode(manifest.context)
+        self.slots.restore(manifest.context)
+        self._hooks.readers.drop_group(self.group)
+        self.snapshot_installed(manifest.covered)
+        self.resume(SnapshotInstalled(manifest.covered, membership))
+        log.info("snapshot_installed", group=self.group, index=manifest.covered.index)
+        self.context.runtime.after_sync(lambda: installed.resolve(None))
+
+    async def slots_snapshot(self, slots: Sequence[int], deadline: Deadline) -> dict[int, bytes]:
+        """The series and files of each of these slots, for `pullSnapshot`."""
+        await self.flushing.flush_up_to(await self.local_read_index(deadline), deadline)
+        snapshot = self.store.snapshot(self.slots.in_slots(slots))
+        self._hooks.sender.offer(self, snapshot)
+        return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self.context.me)}
+
+    async def offer_store(self, at_least: LogIndex, deadline: Deadline) -> bytes:
+        """Offer the files of a snapshot that reaches at least `at_least`, and return the snapshot."""
+        await self.flushing.flush_up_to(at_least, deadline)
+        snapshot = self.store.snapshot()
+        self._hooks.sender.offer(self, snapshot)
+        return self._hooks.sender.encoded(snapshot)
+
+    def offer_install(self, install: GroupStep) -> tuple[MoveContent, tuple[str, ...]]:
+        """Offer the files of an install entry in this member's log, like `offer_move`. For any thread."""
+        return self._offer_staged(install.move, MoveContent.decode(install.content))
+
+    def _offer_staged(self, move: int, content: MoveContent | None) -> tuple[MoveContent, tuple[str, ...]]:
+        staging = self.store.staging(move)
+        if content is None or not staging.is_complete(content):
+            raise Busy(f"the files of move {move} are not complete here")
+        paths = tuple(staging.path_of(file) for file in content.files)
+        self._hooks.sender.offer_paths(paths)
+        return content, paths
+
+    async def offer_move(
+        self, record: MoveRecord, deadline: Deadline, *, fenced: bool
+    ) -> tuple[MoveContent, tuple[str, ...]]:
+        """Offer the files of a move. Return its content, and the path of each file for `readFile`.
+
+        A member of the target offers the files that it has pulled. A member of the source offers its data files. With
+        `fenced`, they contain everything up to the fence of this move. Raise `Busy` if the files are not ready.
+        """
+        number, slots = record.move.number, record.move.slots
+        if record.move.role_of(self.group) is Role.TARGET:
+            return self._offer_staged(number, self.store.staging(number).content())
+        states = [self.slots.states.state_of(slot) for slot in slots]
+        if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
+            raise Busy(f"the fence of move {number} is not applied here")
+        if not all(state.is_held for state in states):
+            # An empty offer would make the target serve these slots without their points.
+            raise UnknownGroup(f"the slots of move {number} are not here yet")
+        if fenced and not self.slots.in_slots(slots):
+            return MoveContent(self.applied), ()
+        self.store.check_split(self.slots.in_slots(slots))
+        if fenced:
+            await self.flushing.flush_up_to(self.moves.fence_index(number), deadline)
+        elif self.store.memory_bytes >= MOVE_FLUSH_BYTES:
+            await self.flushing.flush_up_to(self.applied.index, deadline)
+        if not self._offering.acquire(timeout=OFFER_WAIT_S):
+            # Callers give up and ask again. Their calls would pile up, and leave no time for anything else.
+            raise Busy(f"the data group of header {self.group} is making another offer")
+        try:
+            offer = self.store.offer_move(self.slots.in_slots(slots), is_final=fenced)
+        finally:
+            self._offering.release()
+        self.moves.offer(record.move, offer.snapshot)
+        paths_here = {file.directory_path: file.path for file in offer.snapshot.files}
+        return offer.content, tuple(paths_here[file.directory_path] for file in offer.content.files)

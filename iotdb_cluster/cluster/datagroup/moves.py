@@ -1,0 +1,142 @@
+"""The part of one data group member in moves of slots (docs/internals/moves.md, "Moving slots")."""
+
+from collections.abc import Callable, Iterable, Sequence
+
+import structlog
+
+from iotdb_cluster.cluster.datagroup.entries import apply_change, installed_content
+from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, check_served
+from iotdb_cluster.cluster.datagroup.planning import CLOSE_FILE
+from iotdb_cluster.cluster.datagroup.snapshots import Member, SnapshotSender
+from iotdb_cluster.cluster.raft.messages import AppendRequest
+from iotdb_cluster.cluster.transfer.offers import Offer
+from iotdb_cluster.errors import Busy, RequestError, SlotMoving
+from iotdb_cluster.protocol.payloads.moves import GroupStep, install_in, named_slots, read_adoption, read_step
+from iotdb_cluster.protocol.payloads.plans import target_of
+from iotdb_cluster.storage.partition.moves import LAST_RANK, RANK, GroupSlots, Move, MoveStep
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
+from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.entries import Entry, EntryKind
+from iotdb_cluster.types.identity import EntryId, LogIndex
+from iotdb_cluster.types.plans import PlanKind
+
+log = structlog.get_logger()
+
+_IN_SLOTS = bytes((PlanKind.IN_SLOTS,))
+
+
+class GroupMoveState:
+    """The state of one member. Its methods are called in a turn, unless they say otherwise."""
+
+    def __init__(
+        self,
+        member: Member,
+        slots: HeldSlots,
+        sender: SnapshotSender,
+        database_of: Callable[[str], str | None],
+        flush: Callable[[], None],
+        install_wanted: Callable[[GroupStep], None],
+    ) -> None:
+        """`install_wanted` is called for an install entry whose files are not here yet."""
+        self._member = member
+        self._slots = slots
+        self._sender = sender
+        self._database_of = database_of
+        self._flush = flush
+        self._install_wanted = install_wanted
+        self._fences: dict[int, LogIndex] = {}
+        """The log index of each fence applied since the start, by move."""
+        self._offers: dict[int, list[Offer]] = {}
+
+    def refusals(self, plans: Sequence[bytes]) -> dict[int, SlotMoving]:
+        """The plans that must wait for a move, by position. This saves entries without an effect. For any thread."""
+        if self._slots.is_untouched and not any(data[:1] == _IN_SLOTS for data in plans):
+            return {}
+        # Use one state for all plans. Otherwise a later row of a series could be accepted, but not an earlier one.
+        states = self._slots.states
+        judged = ((position, self._refusal(data, states)) for position, data in enumerate(plans))
+        return {position: refusal for position, refusal in judged if refusal is not None}
+
+    def _refusal(self, data: bytes, states: GroupSlots) -> SlotMoving | None:
+        if data[:1] == CLOSE_FILE:
+            return None
+        try:
+            named, plan = named_slots(data)
+            check_served(states, None, named)
+            check_served(states, self._database_of(target_of(plan)[1]), named)
+        except SlotMoving as moving:
+            return moving
+        except RequestError:
+            pass  # the planner refuses it
+        return None
+
+    def lacks_files(self, request: AppendRequest) -> RequestError | None:
+        """The error if the entries contain an install whose files are not durable here yet, or None."""
+        raft = self._member.raft
+        for entry in request.entries:
+            if not install_in(entry.kind, entry.body) or entry.index <= raft.commit_index:
+                continue
+            if raft.log.contains(entry.id):
+                continue
+            try:
+                step = read_step(entry.body)
+                content = MoveContent.decode(step.content)
+            except RequestError as refusal:
+                return refusal
+            if not self._member.store.staging(step.move).is_complete(content):
+                self._install_wanted(step)
+                return Busy(f"the files of move {step.move} are not here yet")
+        return None
+
+    def apply(self, entry_id: EntryId, step: GroupStep) -> None:
+        self._note_fence(entry_id.index, step, has_content=bool(self._slots.in_slots(step.slots)))
+        apply_change(self._member.store, self._slots, entry_id, step)
+        log.info("move_step", group=self._member.group, step=step.kind.value, move=step.move, slots=len(step.slots))
+        if RANK[step.kind] == LAST_RANK:
+            for offer in self._offers.pop(step.move, ()):
+                self._sender.withdraw(offer)
+
+    def _note_fence(self, index: LogIndex, step: GroupStep, *, has_content: bool) -> None:
+        """Remember the index of a fence. The leader flushes at once, because writers wait for the copy."""
+        if step.kind is not MoveStep.FENCE:
+            self._fences.pop(step.move, None)
+            return
+        self._fences.setdefault(step.move, index)
+        if has_content and self._member.raft.is_leader:
+            self._flush()
+
+    @property
+    def has_fence(self) -> bool:
+        return any(state.is_fenced for _, _, state in self._slots.states.runs)
+
+    def fence_index(self, move: int) -> LogIndex:
+        """The log index that the data files must cover to contain everything before the fence of a move."""
+        # If the fence was applied before the start, the files cover it.
+        return self._fences.get(move, self._member.store.covered.index)
+
+    def offer(self, move: Move, snapshot: StoreSnapshot) -> None:
+        """Offer the files of a move until it is over. Raise `Busy` if it is over already. For any thread."""
+        offer = self._sender.offer(self._member, snapshot)
+        self._offers.setdefault(move.number, []).append(offer)
+        if self._slots.states.lowest_rank(move) >= (move.number, LAST_RANK):
+            self._sender.withdraw(offer)
+            raise Busy(f"move {move.number} is over")
+
+
+def prepare_installs(store: GroupStore, slots: GroupSlots, entries: Iterable[Entry]) -> None:
+    """Verify the files of installs before the start applies `entries` to the store.
+
+    `slots` is the state after the last entry that the store covers. Raise `Corruption` for a missing or damaged file.
+    """
+    for entry in entries:
+        try:
+            if entry.kind == EntryKind.SPREAD:
+                slots = slots.after_adoption(read_adoption(entry.body))
+            elif entry.kind == EntryKind.MOVE_STEP:
+                step = read_step(entry.body)
+                slots, changed = slots.after(step.kind, step.move, step.slots)
+                if step.kind is MoveStep.INSTALL and changed:
+                    store.prepare_move(step.move, installed_content(step, slots, changed))
+        except RequestError:
+            continue  # it may never be committed; applying it reports the error

@@ -1,0 +1,407 @@
+"""Prepares the log entries for plans, on the leader of a data group.
+
+The entries that create missing series come before the insert, in the same batch. So the effect of an entry depends on
+the log alone.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import TypeVar, cast
+
+from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
+from iotdb_cluster.cluster.datagroup.entries import routed
+from iotdb_cluster.cluster.datagroup.generations import other_generation
+from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.errors import (
+    PathNotFound,
+    RequestError,
+    StorageGroupUnknown,
+    Unsupported,
+    ValueRefused,
+)
+from iotdb_cluster.protocol.payloads.entries import decode_close_file
+from iotdb_cluster.protocol.payloads.generations import named_generations, of_generations
+from iotdb_cluster.protocol.payloads.moves import in_slots, named_slots
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.storage.columns.blocks import packed_texts
+from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
+from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds, device_kinds
+from iotdb_cluster.system.large_requests import turn_of
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
+from iotdb_cluster.types.entries import PLAN_FORMATS, EntryKind, Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
+from iotdb_cluster.types.identity import Slot
+from iotdb_cluster.types.plans import (
+    BlockListPlan,
+    BlockPlan,
+    ChangePropertiesPlan,
+    CheckReportedPlan,
+    CreateSeriesPlan,
+    CreateTimeseriesPlan,
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    InsertPlan,
+    Plan,
+    PlanKind,
+    SetStorageGroupPlan,
+    SetTtlPlan,
+    TabletPlan,
+    TakeChangesPlan,
+    WidenPlan,
+)
+from iotdb_cluster.types.widening import former_types, widening_advice
+
+_Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
+
+_STALE_REFUSALS = (StorageGroupUnknown, PathNotFound, ValueRefused)
+"""A member that has not applied all entries may refuse a valid plan with these."""
+
+_CHECKS: dict[PlanKind, Callable[[str], object]] = {
+    PlanKind.INSERT: paths.check_device,
+    PlanKind.BATCHINSERT: paths.check_device,
+    PlanKind.DELETE: paths.check_pattern,
+    PlanKind.DELETE_BETWEEN: paths.check_pattern,
+    PlanKind.SET_STORAGE_GROUP: paths.check_database,
+    PlanKind.CREATE_TIMESERIES: paths.check_series,
+    PlanKind.CREATE_SERIES: paths.check_database,
+    PlanKind.COPY_SERIES: paths.check_database,
+    PlanKind.CHANGE_PROPERTIES: paths.check_series,
+    PlanKind.WIDEN: paths.check_series,
+    PlanKind.DELETE_TIMESERIES: paths.check_pattern,
+    PlanKind.DELETE_STORAGE_GROUP: paths.check_database,
+    PlanKind.SET_TTL: paths.check_database,
+    PlanKind.EXPIRE: paths.check_database,
+    PlanKind.EXPIRE_DEVICES: paths.check_database,
+    PlanKind.EXPIRE_IN_PART: paths.check_database,
+    PlanKind.EXPIRE_WITH_EXCEPTIONS: paths.check_database,
+    PlanKind.TAKE_CHANGES: paths.check_database,
+    PlanKind.CHECK_REPORTED: paths.check_database,
+    PlanKind.BLOCK: paths.check_database,
+    PlanKind.BLOCK_LIST: paths.check_database,
+}
+
+
+def check_target(kind: PlanKind, path: str) -> None:
+    """Raise `PathIllegal` if no plan of this kind can have this path. Cheap even for a very long path."""
+    _CHECKS[kind](path)
+
+
+@value
+class PlannedBlock:
+    """A block in a batch. `position` is that of its payload, or None if no row is left."""
+
+    position: int | None
+    prepared: PreparedBlock
+
+
+@dataclass(slots=True)
+class Prepared:
+    """The payloads for a batch of plans. None is larger than `entry_max_bytes`.
+
+    `results[i]` is the position of the payload for plan i, or the error that refused it. `databases` are those
+    that this batch creates, with their generations. Later plans of the batch may use them.
+    """
+
+    entry_max_bytes: int
+    plan_kind: int
+    payloads: list[Payload] = field(default_factory=list)
+    plans: list[object | None] = field(default_factory=list)
+    results: list[int | RequestError | PlannedBlock] = field(default_factory=list)
+    databases: dict[str, Generation] = field(default_factory=dict)
+    deletes_database: bool = False
+    slots: tuple[Slot, ...] = ()
+    """The slots that the current plan names. The entries that it needs name them, too."""
+    generations: Named = ()
+    """Like `slots`, the generations that the current plan names."""
+
+    def encode(self, plan: Plan) -> bytes:
+        return of_generations(self.generations, encode_plan(plan))
+
+    def in_own_bytes(self, plan: _Blocks) -> tuple[_Blocks, bytes]:
+        """Encode blocks. The plan that comes with them refers to these bytes, so memory holds the values only once."""
+        data = self.encode(plan)
+        return cast(_Blocks, decode_plan(data, named_generations(data)[1])), data
+
+    def check_undivided(self, data: bytes, feature: Feature) -> None:
+        """Ask the sender to divide a plan that the log cannot take: it lacks the format, or the plan is too large."""
+        # The slots come before the plan, and count towards the size of the entry.
+        size = len(in_slots(self.slots, b"")) + len(data)
+        if not supports(PLAN_FORMATS[self.plan_kind], feature) or size > self.entry_max_bytes:
+            raise must_be_divided()
+
+    def add(self, plan: Plan, data: bytes | None = None) -> int:
+        """Add a payload and return its position. Raise `RequestError` if it is too large.
+
+        `data` is what `encode` would return, if the caller has that already.
+        """
+        body = in_slots(self.slots, self.encode(plan) if data is None else data)
+        if len(body) > self.entry_max_bytes:
+            # No follower could receive it, so the group would stand still until another member leads it.
+            raise RequestError(
+                f"{len(body)} bytes are too many for one entry of the log, which frame_max_mb limits to "
+                f"{self.entry_max_bytes}: send fewer rows at once"
+            )
+        # A generation proves that the cluster has format 5, even if the meta log lags here.
+        kind = max(self.plan_kind, EntryKind.PLAN_5) if self.generations else self.plan_kind
+        if type(plan) is WidenPlan or (type(plan) is ExpirePlan and plan.allows_exceptions):
+            kind = max(kind, EntryKind.PLAN_7)  # Its sender has seen that format.
+        self.payloads.append(Payload(kind, body))
+        self.plans.append(routed(self.slots, self.generations, plan))
+        return len(self.payloads) - 1
+
+    def outcomes(self, of_payloads: Sequence[Outcome]) -> list[Outcome]:
+        """Translate the outcomes of the payloads to an outcome for each plan."""
+        found: list[Outcome] = []
+        for result in self.results:
+            if isinstance(result, PlannedBlock):
+                found.append(result.prepared.outcome(None if result.position is None else of_payloads[result.position]))
+            else:
+                found.append(of_payloads[result] if isinstance(result, int) else result)
+        return found
+
+    def may_be_behind(self) -> bool:
+        """True if a plan was refused, but may be accepted once this member has applied more entries."""
+        for result in self.results:
+            if isinstance(result, PlannedBlock):
+                if any(isinstance(error, _STALE_REFUSALS) for error, _ in result.prepared.refusals):
+                    return True
+            elif isinstance(result, _STALE_REFUSALS):
+                return True
+        return False
+
+
+CLOSE_FILE = bytes((PlanKind.CLOSE_FILE,))
+_DELETES = (DeletePlan, DeleteTimeseriesPlan, DeleteStorageGroupPlan, ExpirePlan, TakeChangesPlan, CheckReportedPlan)
+
+
+@dataclass(frozen=True, slots=True)
+class Planner:
+    """Prepares plans of one data group according to its applied schema."""
+
+    holds_database: Callable[[str], bool]
+    matches: Callable[[str], bool]
+    database_of: Callable[[str], str | None]
+    auto_create: bool
+    known_series: Callable[[tuple[str, ...]], DeviceKinds] = lambda devices: device_kinds([{}] * len(devices))
+    has_series: Callable[[InsertPlan | BlockPlan | BlockListPlan], bool] = lambda _: False
+    """True if each value of an insert has its series. Then there is nothing to plan."""
+    entry_max_bytes: int = 1 << 31
+    generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
+    """The generation of a result of `database_of`. Both follow the meta log."""
+
+    def prepare(
+        self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
+    ) -> Prepared:
+        """Prepare payloads for `plans`, each after the entries that it needs. A bad plan is refused alone.
+
+        `full` is the error for plans that need disk space, or None if there is enough.
+        """
+        prepared = Prepared(self.entry_max_bytes, plan_kind)
+        for given in plans:
+            try:
+                prepared.slots, data = named_slots(given)
+                if data[:1] == CLOSE_FILE:
+                    prepared.results.append(self._close_file(data[1:], prepared))
+                    continue
+                prepared.generations, offset = named_generations(data)
+                plan = decode_plan(data, offset)
+                if full is not None and _needs_room(plan):
+                    raise full
+                if isinstance(plan, BlockPlan):
+                    prepared.results.append(self._add_block(plan, data, prepared))
+                    continue
+                if isinstance(plan, BlockListPlan):
+                    prepared.results.append(self._add_block_list(plan, data, prepared))
+                    continue
+                if isinstance(plan, TabletPlan):
+                    prepared.results.append(self._add_tablet(plan, prepared))
+                    continue
+                self._add_requirements(plan, prepared)
+                prepared.results.append(prepared.add(plan, data))
+            except RequestError as refusal:
+                prepared.results.append(refusal)
+        return prepared
+
+    def _close_file(self, body: bytes, prepared: Prepared) -> int:
+        """Add a CLOSE_FILE entry and return its position. Raise `StorageGroupUnknown` if there is nothing to close."""
+        database = decode_close_file(body).database
+        if not self.holds_database(database):
+            raise StorageGroupUnknown(f"{database} is not a database of this data group")
+        prepared.payloads.append(Payload(EntryKind.CLOSE_FILE, body))
+        prepared.plans.append(None)
+        return len(prepared.payloads) - 1
+
+    def _add_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PlannedBlock:
+        """Add a block after the entries that create its series."""
+        found = self._prepare_block(plan, data, prepared)
+        if found.is_changed and found.plan is not None:
+            # `found.plan` would keep the whole request in memory until the next flush.
+            plan, data = prepared.in_own_bytes(found.plan)
+        if plan.database == paths.ROOT:
+            if found.creations or found.refusals:
+                raise must_be_divided()
+            prepared.check_undivided(data, Feature.MULTI_DATABASE_BLOCKS)
+        for creation in found.creations:
+            prepared.add(creation)
+        return PlannedBlock(None if found.plan is None else prepared.add(plan, data), found)
+
+    def _add_block_list(self, plan: BlockListPlan, data: bytes, prepared: Prepared) -> int:
+        """Add a list of blocks after the entries that create its series. It must be divided if a row is refused."""
+        creations: list[CreateSeriesPlan] = []
+        if not self.has_series(plan):
+            found = [self._prepare_listed(BlockPlan(plan.database, block), data, prepared) for block in plan.blocks]
+            creations = [creation for each in found for creation in each.creations]
+            if any(each.is_changed for each in found):
+                blocks = tuple([each.plan.block for each in found if each.plan])
+                plan, data = prepared.in_own_bytes(BlockListPlan(plan.database, blocks))
+        prepared.check_undivided(data, Feature.BLOCK_LISTS)
+        for creation in creations:
+            prepared.add(creation)
+        return prepared.add(plan, data)
+
+    def _prepare_listed(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PreparedBlock:
+        """Like `_prepare_block`, but raise `BlockMustBeSplit` if a list cannot have this block."""
+        found = self._prepare_block(plan, data, prepared)
+        if found.plan is None or found.refusals or (found.creations and plan.database == paths.ROOT):
+            raise must_be_divided()
+        return found
+
+    def _prepare_block(self, plan: BlockPlan, data: bytes, prepared: Prepared) -> PreparedBlock:
+        """Convert the values of a block and find its missing series. `data` is the plan in which it came."""
+        if self.has_series(plan):
+            return PreparedBlock(plan, False, (), None, ())
+        if plan.database != paths.ROOT:
+            self._open_database(plan.database, prepared)
+        known = self.known_series(plan.block.devices)
+        with turn_of(data):
+            return BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
+
+    def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
+        """Add a tablet of 2020 as a block.
+
+        It travels to the leader in its own form, because a block cannot tell leaders of earlier releases to refuse it
+        as a whole.
+        """
+        block = block_of_tablet(tablet)
+        database = self._open_database(block.devices[0], prepared)
+        if not block.rows:  # A block has rows. This plan changes nothing.
+            return prepared.add(CreateSeriesPlan(database, block.devices, ()))
+        plan, data = prepared.in_own_bytes(BlockPlan(database, block))
+        if not self.has_series(plan):
+            checked = self._add_missing_series(plan, prepared)
+            if checked.is_changed and checked.plan is not None:
+                plan, data = prepared.in_own_bytes(checked.plan)
+        return prepared.add(plan, data)
+
+    def _add_requirements(self, plan: Plan, prepared: Prepared) -> None:
+        """Check a plan and add the entries that must come before it."""
+        match plan:
+            case InsertPlan():
+                if self.has_series(plan):
+                    return
+                # The row goes into the log as it came. Its block only finds the missing series.
+                block = _block_of_row(plan)
+                opened = self._open_database(block.devices[0], prepared)
+                self._add_missing_series(BlockPlan(opened, block), prepared)
+            case CreateTimeseriesPlan():
+                paths.check_series(plan.path)
+                self._open_database(plan.path, prepared)
+            case CreateSeriesPlan():
+                self._open_database(plan.database, prepared)
+            case ChangePropertiesPlan() | WidenPlan():
+                pass  # checked when it is applied, because an entry that changes the series may not be applied yet
+            case DeletePlan() | DeleteTimeseriesPlan():
+                paths.check_pattern(plan.path)
+                if not self.matches(plan.path):
+                    database = self.database_of(plan.path)
+                    if database is not None and not self._is_named(database, prepared):
+                        raise other_generation()  # The matches may be in another group now.
+                    raise PathNotFound(f"{plan.path} matches no series here")
+            case DeleteStorageGroupPlan():
+                # Checked when it is applied, because an entry that creates the database may not be applied yet.
+                prepared.deletes_database = True
+            case ExpirePlan() | TakeChangesPlan() | CheckReportedPlan():
+                if not self.holds_database(plan.path):
+                    raise StorageGroupUnknown(f"{plan.path} is not a database of this data group")
+            case SetStorageGroupPlan() | SetTtlPlan():
+                raise Unsupported(f"{type(plan).__name__} goes to the meta group, not to a data group")
+
+    def _add_missing_series(self, plan: BlockPlan, prepared: Prepared) -> PreparedBlock:
+        """Add the entries that create the missing series of a row or tablet, or refuse it as a whole.
+
+        As in IoTDB 0.10, a tablet must have the types of its series. Only a widened series also takes its former ones.
+        """
+        (device,) = plan.block.devices
+        paths.check_device(device)
+        known = self.known_series((device,))
+        for column in plan.block.columns:
+            series, given = known.kinds[0].get(column.name), column.data_type
+            if series is None or given is None:
+                continue
+            if given not in (series.data_type, *former_types(series.data_type, series.props)):
+                raise ValueRefused(
+                    f"{device}.{column.name} is {series.data_type.name}, the tablet has {given.name} values"
+                    + widening_advice(series.sql_type, given)
+                )
+        checked = BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
+        if checked.refusals:
+            raise checked.refusals[0][0]
+        for creation in checked.creations:
+            prepared.add(creation)
+        return checked
+
+    def _open_database(self, path: str, prepared: Prepared) -> str:
+        """Return the database of a path. Add its entry if this data group does not hold it yet."""
+        database = self.database_of(path)
+        if database is None:
+            raise StorageGroupUnknown(f"no database is a prefix of {path}: create it first")
+        if database not in prepared.databases and not self.holds_database(database):
+            if not self._is_named(database, prepared):
+                raise StorageGroupUnknown(f"the database of {path} was dropped and created again: repeat the request")
+            prepared.databases[database] = max(prepared.generations, default=OLD_GENERATION)
+            prepared.add(SetStorageGroupPlan(database))
+        return database
+
+    def _is_named(self, database: str, prepared: Prepared) -> bool:
+        """True if the current plan names the generation that a database has in the meta log."""
+        return named([self.generation_of(database)]) == prepared.generations
+
+
+def _needs_room(plan: Plan) -> bool:
+    """False for the plans that make room. Expiry also opens an empty database, by a plan that creates no series."""
+    if isinstance(plan, CreateSeriesPlan):
+        return bool(plan.measurements)
+    return not isinstance(plan, _DELETES)
+
+
+def check_first(data: bytes) -> None:
+    """Raise the error that would refuse a plan in an empty database. So no group is created for a bad plan."""
+    nothing_there = Planner(
+        holds_database=lambda _: True,
+        matches=lambda _: False,
+        database_of=lambda path: path,
+        auto_create=True,
+    )
+    (result,) = nothing_there.prepare((data,)).results
+    if isinstance(result, PlannedBlock) and result.position is None:
+        result = result.prepared.refusals[0][0]
+    if isinstance(result, RequestError):
+        raise result
+
+
+def _block_of_row(plan: InsertPlan) -> Block:
+    """Raises `ValueRefused`."""
+    device, names = names_of(plan)
+    if len(plan.values) != len(names):
+        raise ValueRefused(f"{device}: {len(names)} measurements, but {len(plan.values)} values")
+    columns: dict[str, BlockColumn] = {}
+    for name, text in zip(names, plan.values, strict=True):
+        if text is None:
+            raise ValueRefused(f"{name}: no value")
+        columns.setdefault(name, BlockColumn(name, None, packed_texts([text.encode()])))
+    return Block((device,), (1).to_bytes(4, "little"), bytes(8), tuple(columns.values()))

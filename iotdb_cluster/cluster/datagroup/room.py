@@ -1,0 +1,216 @@
+"""Keeps writes from filling the disks of a data group's members.
+
+A leader with less free space than `disk_reserve_mb` refuses writes and hands over to a member with more. Members report
+to their leader when they have less. The leader refuses writes if the members with enough space are no quorum. Below
+half of the reserve, a follower refuses even inserts from its leader, and jobs that need more space must wait.
+
+The lower half of the reserve is for the way out: for deletions, and for the jobs that free their space.
+"""
+
+import structlog
+
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.messages import AppendRequest
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.errors import DiskNearlyFull, MalformedInput
+from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.moves import named_slots
+from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
+from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
+from iotdb_cluster.types.identity import GroupId, LogIndex, NodeId
+from iotdb_cluster.types.plans import PlanKind
+from iotdb_cluster.types.sizes import MIB
+
+log = structlog.get_logger()
+
+CHECK_INTERVAL_MS = 1_000
+"""Interval between two checks of the disk, and between two reports to the leader."""
+
+REPORT_VALID_MS = 3_000
+"""How long a member counts as nearly full after its last report."""
+
+STANDSTILL_MS = 3_000
+"""A group that has committed nothing for so long gets no writes, or waits for a follower that refuses them."""
+
+_FULL_RECLAIM_SHARE = 1 / 64
+_LOW_RECLAIM_SHARE = 1 / 8
+"""A disk may stay low for years. So a file is written again only if that frees more than on a full one."""
+
+_INSERTS = frozenset(
+    bytes((kind,)) for kind in (PlanKind.INSERT, PlanKind.BATCHINSERT, PlanKind.BLOCK, PlanKind.BLOCK_LIST)
+)
+_DELETIONS = frozenset(bytes((kind,)) for kind in PlanKind if kind.name.startswith(("DELETE", "EXPIRE")))
+
+
+def _plan_kind(entry: Entry) -> bytes:
+    """The type byte of an entry's plan. It is empty for any other entry."""
+    if entry.kind not in PLAN_FORMATS:
+        return b""
+    try:
+        _, data = named_slots(entry.body)
+        _, offset = named_generations(data)
+    except MalformedInput:
+        return b""  # It may never be committed. Applying it reports the error.
+    return bytes(data[offset : offset + 1])
+
+
+class DiskRoom:
+    """The free space on the disks of a group's members, as one member knows it."""
+
+    def __init__(self, context: Context, group: GroupId) -> None:
+        self._context = context
+        self._group = group
+        self._reserve_bytes = context.settings.disk_reserve_mb * MIB
+        self._free_bytes = 0
+        self._checked_at_ms: int | None = None
+        self._reported_to: NodeId | None = None
+        self._reported_at_ms = 0
+        self._full_until_ms: dict[NodeId, int] = {}
+        self._is_refusing = False
+        self._short_leader_since_ms: int | None = None
+        self._leader_commit: LogIndex = 0
+        self._committed_at_ms = 0
+        self._floor_bytes: int | None = None
+
+    def refusal(self, raft: Raft) -> DiskNearlyFull | None:
+        """The error for new writes on this leader, or None. Deletes are always allowed. For any thread."""
+        free_bytes = self.free_bytes()
+        if free_bytes < self._reserve_bytes:
+            reserve_mb = self._reserve_bytes // MIB
+            return DiskNearlyFull(f"{free_bytes // MIB} MB are free, disk_reserve_mb is {reserve_mb}: make room")
+        if not self._full_until_ms:
+            return None
+        now_ms = self._context.clock.now_ms()
+        full = {peer for peer in list(self._full_until_ms) if self.is_full(peer)}
+        membership = raft.membership
+        if not full or membership is None:
+            return None
+        heard_after = now_ms - self._context.settings.election_timeout_max_ms
+        live = {peer for peer, seen in list(raft.progress.items()) if seen.last_contact_ms > heard_after} | {raft.me}
+        if membership.has_quorum(live) and not membership.has_quorum(live - full):
+            names = ", ".join(map(str, sorted(full & live)))
+            return DiskNearlyFull(
+                f"the disks of nodes {names} are nearly full, and the others are no quorum: make room"
+            )
+        return None
+
+    def should_hand_over(self, now_ms: int) -> bool:
+        """True if this leader's disk is nearly full, and the others have had time to report that theirs are, too."""
+        if not self.is_short:
+            self._short_leader_since_ms = None
+            return False
+        if self._short_leader_since_ms is None:
+            self._short_leader_since_ms = now_ms
+        return now_ms - self._short_leader_since_ms >= REPORT_VALID_MS
+
+    def is_full(self, peer: NodeId) -> bool:
+        return self._context.clock.now_ms() < self._full_until_ms.get(peer, 0)
+
+    def note_full(self, peer: NodeId) -> None:
+        """Another member has reported less free space than its reserve. For any thread."""
+        self._full_until_ms[peer] = self._context.clock.now_ms() + REPORT_VALID_MS
+
+    def note_leader_commit(self, index: LogIndex, now_ms: int) -> None:
+        if index > self._leader_commit:
+            self._leader_commit = index
+            self._committed_at_ms = now_ms
+
+    def refuses(self, request: AppendRequest) -> DiskNearlyFull | None:
+        """The error if a follower refuses these entries, or None. Only inserts are refused; other entries are small.
+
+        A deletion cannot overtake the inserts before it. So a follower takes them if a deletion comes with them. It
+        also takes them if the group stands still, because then no deletion may be committed without this follower.
+        """
+        if self.spare_bytes() >= 0:
+            self._log_change(is_refusing=False)
+            return None
+        kinds = set(map(_plan_kind, request.entries))
+        if kinds.isdisjoint(_INSERTS):
+            return None
+        stands_still = self._context.clock.now_ms() - self._committed_at_ms >= STANDSTILL_MS
+        may_help = stands_still or not kinds.isdisjoint(_DELETIONS)
+        if may_help and sum([len(entry.body) for entry in request.entries]) <= self.bytes_to_catch_up():
+            self._log_change(is_refusing=False)
+            return None
+        self._log_change(is_refusing=True)
+        return DiskNearlyFull(f"{self._free_bytes // MIB} MB are free: this member refuses inserts from its leader")
+
+    def misses_entries(self, raft: Raft) -> bool:
+        """True if this follower lacks committed entries, and has too little room to take them as usual."""
+        return self.spare_bytes() < 0 and raft.last_id.index < self._leader_commit
+
+    def bytes_to_catch_up(self) -> int:
+        """What a follower may write to get the deletions of its leader.
+
+        Of the lower half of the reserve, or of what other programs have left of it, one half stays free for the flush
+        that will carry these deletions out.
+        """
+        free_bytes = self.measure()
+        floor_bytes = self._floor_bytes or max(MIB, min(free_bytes, self._reserve_bytes // 2) // 2)
+        self._floor_bytes = floor_bytes
+        return max(0, free_bytes - floor_bytes)
+
+    def bytes_for_smaller_snapshot(self) -> int:
+        """What a follower may write for a snapshot that is smaller than its own files.
+
+        Inserts may have used up `bytes_to_catch_up` long before. No flush must follow a snapshot, so it may also take
+        most of the space that was kept for one.
+        """
+        free_bytes = self.measure()
+        return max(0, free_bytes - max(MIB, free_bytes // 4))
+
+    def reclaim(self) -> Reclaim | None:
+        """Which files to write again for the space of their deleted points. None unless the disk is low."""
+        free_bytes = self.free_bytes()
+        if free_bytes >= low_disk_bytes(self._reserve_bytes):
+            return None
+        if self.is_short:
+            return Reclaim(_FULL_RECLAIM_SHARE, free_bytes * 3 // 4)
+        # Writes still go on. The new file must not make the node refuse inserts from its leaders.
+        return Reclaim(_LOW_RECLAIM_SHARE, self.spare_bytes())
+
+    @property
+    def is_short(self) -> bool:
+        return self.free_bytes() < self._reserve_bytes
+
+    def spare_bytes(self) -> int:
+        """The bytes that may be written until half of the reserve is left; negative if there is less."""
+        return self.free_bytes() - self._reserve_bytes // 2
+
+    def report_to(self, leader: NodeId | None, now_ms: int) -> None:
+        """Report to the leader from time to time while less than the reserve is free."""
+        if leader is None or leader == self._context.me.identifier:
+            return
+        self._short_leader_since_ms = None
+        # A new leader hears it at once. Until then, it would append inserts that it cannot commit.
+        if leader == self._reported_to and now_ms - self._reported_at_ms < CHECK_INTERVAL_MS:
+            return
+        self._reported_to = leader
+        self._reported_at_ms = now_ms
+        address = self._context.address_book.find(leader)
+        if address is not None and self.is_short:
+            self._context.peers.tell_nearly_full(address, self._group)
+
+    def free_bytes(self) -> int:
+        """The free space on this disk, at most a second ago."""
+        now_ms = self._context.clock.now_ms()
+        if self._checked_at_ms is None or now_ms - self._checked_at_ms >= CHECK_INTERVAL_MS:
+            return self.measure()
+        return self._free_bytes
+
+    def measure(self) -> int:
+        """The free space on this disk now."""
+        self._free_bytes = self._context.disk.free_bytes()
+        self._checked_at_ms = self._context.clock.now_ms()
+        if self._free_bytes >= self._reserve_bytes:
+            self._floor_bytes = None
+        return self._free_bytes
+
+    def _log_change(self, *, is_refusing: bool) -> None:
+        if is_refusing != self._is_refusing:
+            self._is_refusing = is_refusing
+            if is_refusing:
+                log.error("disk_nearly_full", group=self._group, free_mb=self._free_bytes // MIB, inserts="refused")
+            else:
+                log.info("disk_has_room_again", group=self._group, free_mb=self._free_bytes // MIB)

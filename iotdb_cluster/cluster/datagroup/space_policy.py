@@ -1,0 +1,77 @@
+"""Decides by the free disk space which jobs a replica runs (docs/internals/storage.md, "A full disk")."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.cluster.datagroup.snapshots import Member
+from iotdb_cluster.errors import DiskNearlyFull
+from iotdb_cluster.storage.timeseries.jobs.flush import Job
+from iotdb_cluster.types.disk import Wait, WaitingSpace
+from iotdb_cluster.types.sizes import MIB
+
+WORTH_FLUSH_BYTES = MIB
+"""A flush is worth it if it removes so many bytes of files, such as those of an expired partition."""
+
+LOW_DISK_FLUSH_MS = 600_000
+"""While a disk is low but not full, deletions cause a flush at most so often. A TTL makes one each minute."""
+
+RECLAIM_CHECK_MS = 2_000
+"""While a disk is low, a replica looks so often for a file that now fits. Other programs may have made room."""
+
+
+class SpacePolicy:
+    """A job that fills the disk would stop the node, and again after each start. One that frees space comes early."""
+
+    def __init__(self, member: Member, clock: Clock) -> None:
+        self._member = member
+        self._clock = clock
+        self._reclaim_at_ms = 0
+
+    def flush_refusal(self) -> DiskNearlyFull | None:
+        """The error if a flush is likely to fill the disk. Then not even a flush that is due may run."""
+        room, store = self._member.room, self._member.store
+        needed_bytes = store.memory_bytes + store.space.schema_bytes
+        if not room.is_short or room.measure() >= needed_bytes:
+            return None
+        return DiskNearlyFull(
+            f"a flush needs {needed_bytes // MIB + 1} MB, but {room.free_bytes() // MIB} MB are free: make room"
+        )
+
+    def worthwhile_bytes(self, flushed_at_ms: int) -> int | None:
+        """How much disk an early flush must free to be worth it. None if it might fill the disk."""
+        room, store = self._member.room, self._member.store
+        if self._bytes_missing_for_flush():
+            return None
+        has_rested = self._clock.now_ms() - flushed_at_ms >= LOW_DISK_FLUSH_MS
+        if room.is_short or (has_rested and room.reclaim() is not None):
+            return 0
+        return min(WORTH_FLUSH_BYTES, store.memtable_limit_bytes)
+
+    def begin_reclaim(self) -> Job | None:
+        """If the disk is low, begin to write a file again without its deleted points."""
+        room = self._member.room
+        now_ms = self._clock.now_ms()
+        if now_ms < self._reclaim_at_ms or (reclaim := room.reclaim()) is None:
+            return None
+        # The size of the new file is only an estimate, and other groups and programs use the disk, too.
+        least_free_bytes = room.free_bytes() // 8
+        job = self._member.store.begin_reclaim(reclaim, lambda: room.measure() - least_free_bytes)
+        if job is None:
+            self._reclaim_at_ms = now_ms + RECLAIM_CHECK_MS
+        return job
+
+    def waiting(self) -> Iterator[WaitingSpace]:
+        """If the disk is low, the space that deleted points still take. For any thread."""
+        room, space = self._member.room, self._member.store.space
+        reclaim = room.reclaim()
+        if reclaim is None:
+            return
+        if room.misses_entries(self._member.raft):
+            yield WaitingSpace(Wait.LOG)
+        if space.has_new_deletions:
+            missing_bytes = self._bytes_missing_for_flush()
+            yield WaitingSpace(Wait.ROOM if missing_bytes else Wait.TURN, space.removable_bytes, missing_bytes)
+        yield from space.waiting(reclaim)
+
+    def _bytes_missing_for_flush(self) -> int:
+        return max(0, self._member.store.space.flush_bytes + MIB - self._member.room.free_bytes())

@@ -1,0 +1,299 @@
+"""Users, roles and privileges: an immutable value, and the changes that the meta log makes to it.
+
+The setting `username` names the main account, which may do everything. The setting `password` is its initial password.
+The bootstrap enters its hash as `Accounts.main_secret`; statements change it.
+"""
+
+from dataclasses import dataclass, replace
+from enum import IntEnum
+
+from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, text
+from iotdb_cluster.types.format_1 import respelled
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.passwords import has_parameters, salt_of
+from iotdb_cluster.types.paths import is_prefix
+
+NAME_MIN_CHARACTERS = 4
+"""The minimum length of names and passwords (docs/internals/wire/client-2020.md)."""
+
+PRIVILEGES = (
+    "SET_STORAGE_GROUP", "READ_TIMESERIES", "INSERT_TIMESERIES", "UPDATE_TIMESERIES", "CREATE_TIMESERIES",
+    "DELETE_TIMESERIES", "CREATE_USER", "DELETE_USER", "MODIFY_PASSWORD", "LIST_USER", "GRANT_USER_PRIVILEGE",
+    "REVOKE_USER_PRIVILEGE", "GRANT_USER_ROLE", "REVOKE_USER_ROLE", "CREATE_ROLE", "DELETE_ROLE", "LIST_ROLE",
+    "GRANT_ROLE_PRIVILEGE", "REVOKE_ROLE_PRIVILEGE", "ALL",
+)  # fmt: skip
+"""The privileges of the 2020 dialect, in the order in which lists show them. ALL includes all but BACKUP."""
+
+_OF_USERS = ("CREATE_USER", "DELETE_USER", "MODIFY_PASSWORD", "LIST_USER")
+_OF_ROLES = ("CREATE_ROLE", "DELETE_ROLE", "LIST_ROLE", "GRANT_USER_ROLE", "REVOKE_USER_ROLE")
+CURRENT_PRIVILEGES: dict[str, tuple[str, ...]] = {
+    "READ_DATA": ("READ_TIMESERIES",), "WRITE_DATA": ("INSERT_TIMESERIES", "UPDATE_TIMESERIES", "READ_TIMESERIES"),
+    "READ_SCHEMA": (), "WRITE_SCHEMA": ("CREATE_TIMESERIES", "DELETE_TIMESERIES"), "MANAGE_USER": _OF_USERS,
+    "MANAGE_ROLE": _OF_ROLES, "USE_TRIGGER": (), "USE_UDF": (), "USE_CQ": (), "USE_PIPE": (), "USE_MODEL": (),
+    "EXTEND_TEMPLATE": (), "MANAGE_DATABASE": ("SET_STORAGE_GROUP",), "MAINTAIN": (),
+}  # fmt: skip
+"""The privileges of current clients, each with the privileges above that it includes.
+
+They are granted on patterns such as `root.a.**`.
+"""
+
+GRANT_OPTIONS = {privilege: f"GRANT_{privilege}" for privilege in CURRENT_PRIVILEGES}
+"""WITH GRANT OPTION: for each privilege of current clients, the privilege to grant it to others and to revoke it."""
+
+BACKUP = "BACKUP"
+"""Allows `backup` and `publish`. A backup holds all points and password hashes, so ALL does not include it."""
+
+ALL_PRIVILEGES = (*PRIVILEGES, *CURRENT_PRIVILEGES, *GRANT_OPTIONS.values(), BACKUP)
+
+Grant = tuple[str, str]
+"""A path and a privilege. The privilege holds at that path and below it."""
+
+
+class AccountRefused(RequestError):
+    """The change does not fit the existing users and roles (code 400: IoTDB 0.10 has none for it)."""
+
+
+class Change(IntEnum):
+    """The kinds of ACCOUNT entries, named after their statements."""
+
+    CREATE_USER = 1
+    DROP_USER = 2
+    SET_PASSWORD = 3
+    CREATE_ROLE = 4
+    DROP_ROLE = 5
+    GRANT_TO_USER = 6
+    GRANT_TO_ROLE = 7
+    REVOKE_FROM_USER = 8
+    REVOKE_FROM_ROLE = 9
+    GRANT_ROLE = 10
+    REVOKE_ROLE = 11
+    SET_MAIN_PASSWORD = 12
+    RENEW_SECRET = 13
+    """Since format 5: a login replaces the secret in `other` by a stronger hash of the same password."""
+
+
+@dataclass(frozen=True, slots=True)
+class AccountChange:
+    """The body of an ACCOUNT entry: `i32 change | name | other | secret | privilege[]`.
+
+    `other` is a role, a path or a former secret. `secret` is a password hash (`types.passwords.hashed`).
+    """
+
+    change: Change
+    name: str
+    other: str = ""
+    secret: str = ""
+    privileges: tuple[str, ...] = ()
+
+    def encode(self) -> bytes:
+        return i32(self.change) + text(self.name) + text(self.other) + text(self.secret) + each(self.privileges, text)
+
+    @classmethod
+    def decode(cls, body: bytes) -> "AccountChange":
+        """The counterpart of `encode`; raises `MalformedInput`."""
+        reader = PayloadReader(body, "ACCOUNT")
+        number = reader.i32()
+        if number not in set(Change):
+            raise MalformedInput(f"{number} is not a change of users or roles")
+        change = cls(Change(number), reader.text(), reader.text(), reader.text(), reader.each(reader.text, 4))
+        reader.expect_end()
+        return change
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    """A user or a role. A role has no `secret`, no `roles` and no `identity`. `grants` and `roles` are sorted."""
+
+    name: str
+    secret: str = ""
+    grants: tuple[Grant, ...] = ()
+    roles: tuple[str, ...] = ()
+    identity: bytes = b""
+    """Tells the user from a dropped one of the same name. Sessions, continuous queries and backups keep it.
+
+    It is the salt of the user's first password, so it is random, and no entry needs a field for it.
+    """
+
+    def with_secret(self, secret: str) -> "Account":
+        """The user after a change of the password."""
+        # Nodes of format 4 take the salt for the identity. A hash of their form must have that effect here, too.
+        identity = self.identity if has_parameters(secret) else salt_of(secret)
+        return replace(self, secret=secret, identity=identity)
+
+    def without_role(self, role: str) -> "Account":
+        return replace(self, roles=tuple(each for each in self.roles if each != role))
+
+    def places(self, privilege: str) -> list[str]:
+        """The paths at and below which the account has a privilege."""
+        return [_below(pattern) for pattern, granted in self.grants if _includes(granted, privilege)]
+
+
+@dataclass(frozen=True, slots=True)
+class Accounts:
+    """All users and roles, sorted by name. `main_secret` is empty until the first password is entered."""
+
+    users: tuple[Account, ...] = ()
+    roles: tuple[Account, ...] = ()
+    main_secret: str = ""
+
+    @property
+    def is_empty(self) -> bool:
+        return self == Accounts()
+
+    @property
+    def features(self) -> list[Feature]:
+        """What the format of a cluster must support before it stores these accounts."""
+        found = []
+        if any(has_parameters(user.secret) for user in self.users) or has_parameters(self.main_secret):
+            found.append(Feature.HASH_PARAMETERS)
+        if any(account.places(BACKUP) for account in (*self.users, *self.roles)):
+            found.append(Feature.BACKUP_PRIVILEGE)
+        return found
+
+    def user(self, name: str) -> Account | None:
+        return next((user for user in self.users if user.name == name), None)
+
+    def has_user(self, name: str, identity: bytes) -> bool:
+        """False if the user with this identity was dropped, even if another one has the name now."""
+        user = self.user(name)
+        return user is not None and user.identity == identity
+
+    def role(self, name: str) -> Account | None:
+        return next((role for role in self.roles if role.name == name), None)
+
+    def holders(self, user: Account) -> list[Account]:
+        """The accounts whose grants apply to a user: the user itself, and its roles."""
+        return [user, *(role for role in self.roles if role.name in user.roles)]
+
+    def places(self, name: str, privilege: str) -> frozenset[str]:
+        """The paths at and below which a user has a privilege, directly or through a role."""
+        user = self.user(name)
+        holders = [] if user is None else self.holders(user)
+        return frozenset([place for holder in holders for place in holder.places(privilege)])
+
+    def after(self, change: AccountChange) -> "Accounts":
+        """The accounts after a change. Raises `AccountRefused` if the change does not fit."""
+        name, role = change.name, change.other
+        users, roles = _ByName("user", self.users), _ByName("role", self.roles)
+        match change.change:
+            case Change.CREATE_USER:
+                users.add(Account(name, change.secret, identity=salt_of(change.secret)))
+            case Change.DROP_USER:
+                del users[users[name].name]
+            case Change.SET_PASSWORD:
+                users[name] = users[name].with_secret(change.secret)
+            case Change.SET_MAIN_PASSWORD:
+                return replace(self, main_secret=change.secret)
+            case Change.RENEW_SECRET if self.main_secret == change.other:
+                return replace(self, main_secret=change.secret)
+            case Change.RENEW_SECRET:
+                # Otherwise, a late renewal would bring back an old password.
+                if users[name].secret != change.other:
+                    raise AccountRefused(f"the password of {name} was changed or renewed meanwhile")
+                users[name] = users[name].with_secret(change.secret)
+            case Change.CREATE_ROLE:
+                roles.add(Account(name))
+            case Change.DROP_ROLE:
+                del roles[roles[name].name]
+                users |= {user.name: user.without_role(name) for user in self.users}
+            case Change.GRANT_TO_USER | Change.REVOKE_FROM_USER:
+                users[name] = _regranted(users[name], change)
+            case Change.GRANT_TO_ROLE | Change.REVOKE_FROM_ROLE:
+                roles[name] = _regranted(roles[name], change)
+            case Change.GRANT_ROLE:
+                if roles[role].name in users[name].roles:
+                    raise AccountRefused(f"user {name} has role {role} already")
+                users[name] = replace(users[name], roles=tuple(sorted((*users[name].roles, role))))
+            case Change.REVOKE_ROLE:
+                if role not in users[name].roles:
+                    raise AccountRefused(f"user {name} does not have role {role}")
+                users[name] = users[name].without_role(role)
+        return replace(self, users=users.sorted(), roles=roles.sorted())
+
+    def with_missing(self, other: "Accounts") -> "Accounts":
+        """Add the users and roles of `other` whose names are free. Existing ones stay as they are."""
+        users, roles = _ByName("user", other.users + self.users), _ByName("role", other.roles + self.roles)
+        return replace(self, users=users.sorted(), roles=roles.sorted())
+
+    def encode(self) -> bytes:
+        data = each(self.users, _encode) + each(self.roles, _encode) + text(self.main_secret)
+        # Before format 5, each identity equals the salt. So nodes of format 4 never get this list.
+        if any(user.identity != salt_of(user.secret) for user in self.users):
+            data += b"".join(blob(user.identity) for user in self.users)
+        return data
+
+    @classmethod
+    def decode(cls, data: bytes) -> "Accounts":
+        """The counterpart of `encode`; raises `MalformedInput`."""
+        reader = PayloadReader(data, "accounts")
+        users, roles = reader.each(lambda: _read(reader), 16), reader.each(lambda: _read(reader), 16)
+        # Format 1 ends here.
+        main_secret = reader.text() if reader.left else ""
+        # Format 4 ends here.
+        if reader.left:
+            users = tuple(replace(user, identity=reader.blob()) for user in users)
+        reader.expect_end()
+        return cls(users, roles, main_secret)
+
+
+class _ByName(dict[str, Account]):
+    """Users or roles. An unknown name raises `AccountRefused`."""
+
+    def __init__(self, what: str, accounts: tuple[Account, ...]) -> None:
+        super().__init__({account.name: account for account in accounts})
+        self._what = what
+
+    def __missing__(self, name: str) -> Account:
+        raise AccountRefused(f"{self._what} {name} does not exist")
+
+    def add(self, new: Account) -> None:
+        if self.setdefault(new.name, new) is not new:
+            raise AccountRefused(f"{self._what} {new.name} already exists")
+
+    def sorted(self) -> tuple[Account, ...]:
+        return tuple(self[name] for name in sorted(self))
+
+
+def _regranted(account: Account, change: AccountChange) -> Account:
+    unknown = [privilege for privilege in change.privileges if privilege not in ALL_PRIVILEGES]
+    if unknown:
+        raise AccountRefused(f"no such privilege: {unknown[0][:60]}")
+    path = respelled(change.other)
+    grants = tuple((path, privilege) for privilege in change.privileges)
+    if change.change in (Change.GRANT_TO_USER, Change.GRANT_TO_ROLE):
+        return replace(account, grants=tuple(sorted({*account.grants, *grants})))
+    held = {grant for grant in account.grants if covers(path, grant[0])}
+    missing = sorted(set(change.privileges) - {privilege for _, privilege in held})
+    if missing:
+        raise AccountRefused(f"{account.name} does not have {missing[0]} on {path}")
+    revoked = {*change.privileges, *[GRANT_OPTIONS.get(privilege) for privilege in change.privileges]}
+    ended = {(place, privilege) for place, privilege in held if privilege in revoked}
+    return replace(account, grants=tuple(grant for grant in account.grants if grant not in ended))
+
+
+def _includes(granted: str, privilege: str) -> bool:
+    if granted == "ALL":
+        return privilege != BACKUP
+    return granted == privilege or privilege in CURRENT_PRIVILEGES.get(granted, ())
+
+
+def _below(pattern: str) -> str:
+    """The path at and below which a grant on `pattern` holds."""
+    return pattern.removesuffix(".**")
+
+
+def covers(revoked: str, granted: str) -> bool:
+    """True if REVOKE ON `revoked` ends a grant on `granted`: `root.a.**` stands for all grants below `root.a`."""
+    return revoked == granted or (revoked.endswith(".**") and is_prefix(_below(revoked), granted))
+
+
+def _encode(account: Account) -> bytes:
+    grants = each(account.grants, lambda grant: text(grant[0]) + text(grant[1]))
+    return text(account.name) + text(account.secret) + grants + each(account.roles, text)
+
+
+def _read(reader: PayloadReader) -> Account:
+    name, secret = reader.text(), reader.text()
+    grants = reader.each(lambda: (respelled(reader.text()), reader.text()), 8)
+    return Account(name, secret, tuple(sorted(set(grants))), reader.each(reader.text, 4), salt_of(secret))

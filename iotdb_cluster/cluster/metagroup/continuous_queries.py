@@ -1,0 +1,314 @@
+"""The continuous queries in the state of the meta group, and how CONTINUOUS_QUERY entries change them."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from hashlib import blake2b
+from itertools import groupby
+from typing import assert_never
+
+from iotdb_cluster.cluster.metagroup.continuous_query import (
+    ContinuousQuery,
+    GuardedExpiry,
+    PathTimes,
+    Reopened,
+    Upkeep,
+    WaitPause,
+)
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
+    ANY_ROUND,
+    ContinuousQueryAdded,
+    ContinuousQueryAdvanced,
+    ContinuousQueryDropped,
+    ContinuousQueryTakenOver,
+    ExpiryAllowed,
+    LossesCleared,
+    PointsChanged,
+    RulesAdded,
+)
+from iotdb_cluster.cluster.metagroup.losses import Loss, joined_losses, read_losses
+from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
+from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.ttl_rules import expired_for
+
+REOPENED_MAX = 1_024
+"""A query forgets the oldest ones beyond that. Then further points of these times are reported as a loss."""
+
+
+Step = (
+    RulesAdded
+    | ContinuousQueryAdded
+    | ContinuousQueryDropped
+    | ContinuousQueryTakenOver
+    | LossesCleared
+    | ContinuousQueryAdvanced
+    | ExpiryAllowed
+)
+
+
+class PlanOutdated(ChangeRunning):
+    """An entry was planned from a state that has changed since. It had no effect, and may be planned again."""
+
+
+@dataclass(frozen=True, slots=True)
+class ContinuousQueries:
+    """An immutable value. All tuples are sorted."""
+
+    queries: tuple[ContinuousQuery, ...] = ()
+    expired: PathTimes = ()
+    """How far times to live may ever have deleted points, by device or pattern.
+
+    For a database that is not guarded, it lacks what the present time to live has deleted.
+    """
+    guarded: tuple[GuardedExpiry, ...] = ()
+    losses: tuple[Loss, ...] = ()
+    """They outlive their query, until somebody clears them. Mere notices end with their query."""
+
+    # -- questions ---------------------------------------------------------------------------------------------------
+
+    @property
+    def digest(self) -> bytes:
+        """It changes when a query is added or dropped."""
+        names = each(self.queries, lambda query: text(query.name) + i64(query.created) + text(query.statement))
+        return blake2b(names, digest_size=16).digest()
+
+    def find(self, name: str) -> ContinuousQuery | None:
+        return next((query for query in self.queries if query.name == name), None)
+
+    def named(self, name: str) -> ContinuousQuery:
+        query = self.find(name)
+        if query is None:
+            raise NoSuchRollup(f"CQ {name} doesn't exist: SHOW CONTINUOUS QUERIES lists the names")
+        return query
+
+    def readers_of(self, database: str) -> list[ContinuousQuery]:
+        return [query for query in self.queries if query.reads_from(database)]
+
+    def feeders_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
+        """The queries whose results this one may read."""
+        return [other for other in self.queries if other.feeds(query)]
+
+    def upstream_of(self, query: ContinuousQuery) -> list[ContinuousQuery]:
+        """The queries whose results reach this one, also through others."""
+        found, unvisited = dict[str, ContinuousQuery](), [query]
+        while unvisited:
+            new = [other for other in self.feeders_of(unvisited.pop()) if other.name not in found]
+            found.update((other.name, other) for other in new)
+            unvisited += new
+        return list(found.values())
+
+    def guard_of(self, database: str) -> GuardedExpiry | None:
+        return next((guard for guard in self.guarded if guard.database == database), None)
+
+    def results_expired_until(self, query: ContinuousQuery) -> int:
+        """The latest time up to which expiry may have deleted results of a query."""
+        times = [time for rule, time in self.expired if overlap(query.writes, [rule.removesuffix(BELOW) + BELOW])]
+        return max(times, default=ALL_TIMES.first)
+
+    def losses_of(self, name: str) -> list[Loss]:
+        """The losses of a query, without its notices."""
+        return [loss for loss in self.losses if loss.owner == name and not loss.cause.is_notice]
+
+    def check_new(self, new: ContinuousQuery) -> None:
+        """Raise an error if a query cannot be added: because of its name, shared targets, or a cycle."""
+        if self.find(new.name) is not None:
+            raise RollupExists(f"CQ {new.name} has already been created: drop it first, or choose another name")
+        for other in self.queries:
+            if overlap(new.writes, other.writes):
+                raise MetadataRefused(
+                    f"{new.name} could write to the same series as {other.name}: choose other targets"
+                )
+        chains, unseen = [[new]], list(self.queries)
+        for chain in chains:  # A breadth-first search through the queries that read the results: the list grows.
+            if chain[-1].feeds(new):
+                names = " -> ".join(query.name for query in (*chain, new))
+                raise MetadataRefused(
+                    f"{new.name} could read its own results (the cycle {names}): choose other targets"
+                )
+            readers = {other.name: other for other in unseen if chain[-1].feeds(other)}
+            unseen = [other for other in unseen if other.name not in readers]
+            chains += [[*chain, other] for other in readers.values()]
+
+    # -- entries -----------------------------------------------------------------------------------------------------
+
+    def after(self, step: Step) -> "ContinuousQueries":
+        match step:
+            case RulesAdded():
+                return self._after_rules(step)
+            case ContinuousQueryAdded():
+                return self._after_addition(step)
+            case ContinuousQueryDropped(name):
+                dropped = self.named(name)
+                queries = tuple(query for query in self.queries if query is not dropped)
+                losses = tuple(loss for loss in self.losses if not (loss.owner == name and loss.cause.is_notice))
+                return replace(self, queries=queries, losses=losses)
+            case ContinuousQueryTakenOver(name, created, user, identity):
+                query = self.named(name)
+                if query.created != created:
+                    raise PlanOutdated(f"CQ {name} was dropped and created again meanwhile: repeat the statement")
+                return self._with([query._replace(user=user, identity=identity, error="")])
+            case LossesCleared(name):
+                return replace(self, losses=tuple(loss for loss in self.losses if loss.owner != name))
+            case ContinuousQueryAdvanced():
+                return self._after_run(step)
+            case ExpiryAllowed():
+                return self._after_expiry(step)
+            case _:
+                assert_never(step)
+
+    def after_changes(self, step: PointsChanged, *, notes_late: bool) -> "ContinuousQueries":
+        changed: list[ContinuousQuery] = []
+        for query in self.queries:
+            if not query.watches(step.database):
+                continue
+            is_source = query.reads_from(step.database)
+            spans = [query.affected_by(span, is_source=is_source) for span in step.spans]
+            upkeep = query.upkeep
+            if notes_late and is_source:
+                # A database reports all times when it begins to record, whether it has points there or not.
+                written = [span for span in spans if not span.deleted and span != ALL_TIMES]
+                upkeep = upkeep._replace(late=upkeep.late.with_changes(written))
+            changed.append(query._replace(backlog=query.backlog.with_changes(spans), upkeep=upkeep))
+        return self._with(changed)
+
+    def _after_rules(self, step: RulesAdded) -> "ContinuousQueries":
+        after = self._with_expired(step.expired)
+        for query in step.queries:
+            if not (step.is_restore and after.find(query.name)):
+                after.check_new(query)
+                after = after._with([query])
+        return after
+
+    def _after_addition(self, step: ContinuousQueryAdded) -> "ContinuousQueries":
+        if step.digest != self.digest:
+            raise PlanOutdated("another continuous query was created or dropped meanwhile: repeat the statement")
+        repeated = [
+            query._replace(backlog=query.backlog.with_changes([ALL_TIMES]))
+            for query in self.queries
+            if query.name in step.repeated
+        ]
+        return self._with([*repeated, step.query._replace(upkeep=Upkeep(taken_at=step.query.created))])
+
+    def _after_run(self, step: ContinuousQueryAdvanced) -> "ContinuousQueries":
+        query = self.find(step.name)
+        if query is None or query.step != (step.name, step.created, step.round):
+            return self
+        backlog, upkeep, notes = query.backlog, query.upkeep, step.notes
+        if notes is not None:
+            backlog = backlog.with_changes(notes.gaps)
+            upkeep = Upkeep(
+                late=upkeep.late.after_step(step.until, takes=step.takes),
+                reopened=_joined_reopened(upkeep.reopened, notes.reopened),
+                taken_at=notes.time if step.takes else upkeep.taken_at,
+            )
+        backlog = backlog.after_step(step.until, takes=step.takes)
+        after = self._with([query._replace(backlog=backlog, error=step.error, upkeep=upkeep)])
+        return after if notes is None else after._with_losses(notes.losses)
+
+    def _after_expiry(self, step: ExpiryAllowed) -> "ContinuousQueries":
+        changed: list[ContinuousQuery] = []
+        for seen in step.seen:
+            query = self.named(seen.name)
+            if query.first_pending < seen.first_pending or seen.round not in (ANY_ROUND, query.backlog.round):
+                raise PlanOutdated(f"CQ {seen.name} has new work: plan the expiry again")
+            intact_from = seen.cut + query.reach.longest_gap + 1
+            left = [one._replace(first=max(one.first, intact_from)) for one in query.upkeep.reopened]
+            reopened = tuple(one for one in left if one.first <= one.last)
+            changed.append(query._replace(upkeep=query.upkeep._replace(reopened=reopened)))
+        others = [guard for guard in self.guarded if guard.database != step.expiry.database]
+        guarded = others if step.ends_guard else sorted([*others, step.expiry])
+        after = self._with(changed)._with_expired(step.expiry.allowed)._with_losses(step.losses)
+        return replace(after, guarded=tuple(guarded))
+
+    def _with(self, queries: Iterable[ContinuousQuery]) -> "ContinuousQueries":
+        by_name = {query.name: query for query in (*self.queries, *queries)}
+        return replace(self, queries=tuple(by_name[name] for name in sorted(by_name)))
+
+    def _with_expired(self, times: PathTimes) -> "ContinuousQueries":
+        return replace(self, expired=tuple(sorted(latest_expiry(dict(self.expired), dict(times)).items())))
+
+    def _with_losses(self, new: Sequence[Loss]) -> "ContinuousQueries":
+        if not new:
+            return self
+        # Notices have a limit of their own, so that daily restarts do not blur the times of real losses.
+        by_query = groupby(sorted([*self.losses, *new]), key=lambda loss: (loss.owner, loss.cause.is_notice))
+        return replace(self, losses=tuple(loss for _, own in by_query for loss in joined_losses(list(own))))
+
+    # -- other entries -----------------------------------------------------------------------------------------------
+
+    def with_new_database(self, database: str) -> "ContinuousQueries":
+        """Guard a database from its creation if a query reads it. Otherwise a TTL of a pattern could come first."""
+        if not self.readers_of(database):
+            return self
+        return replace(self, guarded=tuple(sorted([*self.without(database).guarded, GuardedExpiry(database)])))
+
+    def with_new_ttl(self, rule: str) -> "ContinuousQueries":
+        """Withdraw the allowed deletions, and begin the wait anew. Older points may come in, or expire, from now on."""
+        path = rule.removesuffix(BELOW)
+        guarded = [
+            GuardedExpiry(guard.database)
+            if is_prefix(path, guard.database) or is_prefix(guard.database, path)
+            else guard
+            for guard in self.guarded
+        ]
+        return replace(self, guarded=tuple(guarded))
+
+    def without(self, database: str) -> "ContinuousQueries":
+        """Forget a dropped database. How far it had expired stays known if a query may have results of it."""
+        after = replace(self, guarded=tuple(guard for guard in self.guarded if guard.database != database))
+        if any(query.watches(database) for query in self.queries):
+            return after
+        return replace(after, expired=tuple(pair for pair in self.expired if not is_prefix(database, pair[0])))
+
+    # -- snapshots ---------------------------------------------------------------------------------------------------
+
+    def encode_rules(self) -> bytes:
+        """The section of format 4. Empty if there is nothing to store."""
+        return RulesAdded(self.queries, self.expired).encode() if self.queries or self.expired else b""
+
+    def encode_upkeep(self) -> bytes:
+        """The section of format 5, which follows that of format 4. Empty if there is nothing to store."""
+        upkeeps = [query.upkeep for query in self.queries]
+        if not (self.guarded or self.losses or any(upkeep != Upkeep() for upkeep in upkeeps)):
+            return b""
+        return each(upkeeps, Upkeep.encode) + each(self.guarded, GuardedExpiry.encode) + each(self.losses, Loss.encode)
+
+    def with_upkeep(self, reader: PayloadReader) -> "ContinuousQueries":
+        upkeeps = reader.each(lambda: Upkeep.read(reader), 28)
+        if len(upkeeps) != len(self.queries):
+            raise MalformedInput(f"the upkeep of {len(upkeeps)} continuous queries, but there are {len(self.queries)}")
+        queries = tuple(query._replace(upkeep=upkeep) for query, upkeep in zip(self.queries, upkeeps, strict=True))
+        guarded = reader.each(lambda: GuardedExpiry.read(reader), 20)
+        return ContinuousQueries(queries, self.expired, guarded, read_losses(reader))
+
+    def encode_pauses(self) -> bytes:
+        """The section of format 6, which follows that of format 5. Empty if there is nothing to store."""
+        pauses = [guard.pause for guard in self.guarded]
+        return each(pauses, WaitPause.encode) if any(pause != WaitPause() for pause in pauses) else b""
+
+    def with_pauses(self, reader: PayloadReader) -> "ContinuousQueries":
+        pauses = reader.each(lambda: WaitPause.read(reader), 16)
+        if len(pauses) != len(self.guarded):
+            raise MalformedInput(f"the pauses of {len(pauses)} guarded databases, but there are {len(self.guarded)}")
+        guarded = [guard._replace(pause=pause) for guard, pause in zip(self.guarded, pauses, strict=True)]
+        return replace(self, guarded=tuple(guarded))
+
+
+def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
+    """Rules that give each device the later of its two expired times."""
+    return {rule: max(expired_for(rule, one), expired_for(rule, other)) for rule in (*one, *other)}
+
+
+def _joined_reopened(known: tuple[Reopened, ...], new: Sequence[Reopened]) -> tuple[Reopened, ...]:
+    """Join those of a device only where they touch, because they must never cover too much."""
+    if not new:
+        return known
+    joined: list[Reopened] = []
+    for one in sorted([*known, *new]):
+        if joined and joined[-1].device == one.device and one.first <= joined[-1].last + 1:
+            joined[-1] = joined[-1]._replace(last=max(joined[-1].last, one.last))
+        else:
+            joined.append(one)
+    return tuple(sorted(sorted(joined, key=lambda one: one.last)[-REOPENED_MAX:]))

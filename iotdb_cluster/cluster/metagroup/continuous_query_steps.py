@@ -1,0 +1,246 @@
+"""The bodies of CONTINUOUS_QUERY entries."""
+
+from collections.abc import Callable
+from enum import IntEnum
+from typing import NamedTuple
+
+from iotdb_cluster.cluster.metagroup.continuous_query import (
+    ContinuousQuery,
+    GuardedExpiry,
+    PathTimes,
+    Reopened,
+    WaitPause,
+)
+from iotdb_cluster.cluster.metagroup.losses import Loss, read_losses
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
+from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
+from iotdb_cluster.types.backlog import Span
+
+RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
+"""The first byte of a CONTINUOUS_QUERY entry. It differs from that of a BACKUP entry, since a restore sends both."""
+_ADDED, _ADVANCED_WITH_NOTES, _TAKEN_OVER, _LOSSES_CLEARED = b"\x14", b"\x15", b"\x16", b"\x17"
+"""These need `Feature.QUERY_UPKEEP`."""
+_EXPIRY_ALLOWED = b"\x18"
+"""It needs `Feature.WAITING_EXPIRY`."""
+_EXPIRY_ALLOWED_WITH_PAUSE = b"\x19"
+"""It needs `Feature.EXPIRY_PAUSES`."""
+
+
+class RulesAdded(NamedTuple):
+    """New queries and expired times. Only a restore brings `ttls`, and then existing names are skipped.
+
+    Each replica compares the new queries with the known ones. From format 5 on, `ContinuousQueryAdded` avoids that.
+    """
+
+    queries: tuple[ContinuousQuery, ...] = ()
+    expired: PathTimes = ()
+    ttls: PathTimes = ()
+    is_restore: bool = False
+
+    def encode(self) -> bytes:
+        rules = encode_path_times(self.expired) + encode_path_times(self.ttls)
+        return RULES_ADDED + each(self.queries, ContinuousQuery.encode) + rules + bytes((self.is_restore,))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "RulesAdded":
+        queries = reader.each(lambda: ContinuousQuery.read(reader), 1)
+        return cls(queries, read_path_times(reader), read_path_times(reader), reader.boolean())
+
+
+class ContinuousQueryAdded(NamedTuple):
+    """A query that the proposer has checked against the queries with this `digest`. It has no effect on others.
+
+    The queries named in `repeated` compute all their windows again, because the new one needs results that expired.
+    """
+
+    query: ContinuousQuery
+    digest: bytes
+    repeated: tuple[str, ...] = ()
+
+    def encode(self) -> bytes:
+        return _ADDED + self.query.encode() + blob(self.digest) + each(self.repeated, text)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "ContinuousQueryAdded":
+        return cls(ContinuousQuery.read(reader), reader.blob(), reader.each(reader.text, 4))
+
+
+class ContinuousQueryDropped(NamedTuple):
+    name: str
+
+    def encode(self) -> bytes:
+        return _DROPPED + text(self.name)
+
+
+class ContinuousQueryTakenOver(NamedTuple):
+    """The query of this name and time of creation runs as another user from now on."""
+
+    name: str
+    created: int
+    user: str
+    identity: bytes
+
+    def encode(self) -> bytes:
+        return _TAKEN_OVER + text(self.name) + i64(self.created) + text(self.user) + blob(self.identity)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "ContinuousQueryTakenOver":
+        return cls(reader.text(), reader.i64(), reader.text(), reader.blob())
+
+
+class LossesCleared(NamedTuple):
+    name: str
+
+    def encode(self) -> bytes:
+        return _LOSSES_CLEARED + text(self.name)
+
+
+class PointsChanged(NamedTuple):
+    database: str
+    spans: tuple[Span, ...]
+
+    def encode(self) -> bytes:
+        return _POINTS_CHANGED + text(self.database) + encode_spans(self.spans)
+
+
+class RunNotes(NamedTuple):
+    """What a run has found out. `gaps` are further times that it has to compute."""
+
+    time: int = 0
+    losses: tuple[Loss, ...] = ()
+    reopened: tuple[Reopened, ...] = ()
+    gaps: tuple[Span, ...] = ()
+
+    def encode(self) -> bytes:
+        lists = each(self.losses, Loss.encode) + each(self.reopened, Reopened.encode) + encode_spans(self.gaps)
+        return i64(self.time) + lists
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "RunNotes":
+        time, losses = reader.i64(), read_losses(reader)
+        return cls(time, losses, reader.each(lambda: Reopened.read(reader), 20), read_spans(reader))
+
+
+class ContinuousQueryAdvanced(NamedTuple):
+    """The first three fields are the `ContinuousQuery.step` that was made. `notes` are None before format 5."""
+
+    name: str
+    created: int
+    round: int
+    until: int
+    takes: bool
+    error: str
+    notes: RunNotes | None = None
+
+    def encode(self) -> bytes:
+        numbers = i64(self.created) + i64(self.round) + i64(self.until)
+        body = text(self.name) + numbers + bytes((self.takes,)) + text(self.error)
+        return _ADVANCED + body if self.notes is None else _ADVANCED_WITH_NOTES + body + self.notes.encode()
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+        return cls(reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text())
+
+
+class SeenQuery(NamedTuple):
+    """A query as the planner of an expiry saw it. It loses its points up to `cut`.
+
+    `round` is given if the query writes to the database, because its next results must not be deleted unread.
+    """
+
+    name: str
+    first_pending: int
+    round: int
+    cut: int
+
+    def encode(self) -> bytes:
+        return text(self.name) + i64(self.first_pending) + i64(self.round) + i64(self.cut)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "SeenQuery":
+        return cls(reader.text(), reader.i64(), reader.i64(), reader.i64())
+
+
+ANY_ROUND = -1
+
+
+class PipeWait(IntEnum):
+    """Whether an expiry waits for the pipes of its database. The numbers are stored."""
+
+    LASTS = 0
+    ENDS = 1
+    """A disk is low. What the pipes have yet to send of the expired times is lost."""
+    ENDS_WITHOUT_REPORT = 2
+    """As before, and a data group has not reported its changes. So any of these times may be lost."""
+
+
+class ExpiryAllowed(NamedTuple):
+    """The data groups may delete more points of a database, or fewer.
+
+    It has no effect unless `basis` and `seen` still hold. With `ends_guard`, the groups follow the TTL alone from now.
+    """
+
+    expiry: GuardedExpiry
+    basis: bytes
+    seen: tuple[SeenQuery, ...] = ()
+    losses: tuple[Loss, ...] = ()
+    ends_guard: bool = False
+    pipe_wait: PipeWait = PipeWait.LASTS
+
+    @property
+    def has_pause(self) -> bool:
+        """True if it needs the layout of format 6, which has the pause and `pipe_wait`."""
+        return self.expiry.pause != WaitPause() or self.pipe_wait is not PipeWait.LASTS
+
+    def encode(self) -> bytes:
+        lists = each(self.seen, SeenQuery.encode) + each(self.losses, Loss.encode)
+        body = self.expiry.encode() + blob(self.basis) + lists + bytes((self.ends_guard,))
+        if self.has_pause:
+            return _EXPIRY_ALLOWED_WITH_PAUSE + body + self.expiry.pause.encode() + bytes((self.pipe_wait,))
+        return _EXPIRY_ALLOWED + body
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "ExpiryAllowed":
+        expiry, basis = GuardedExpiry.read(reader), reader.blob()
+        seen = reader.each(lambda: SeenQuery.read(reader), 28)
+        return cls(expiry, basis, seen, read_losses(reader), reader.boolean())
+
+    @classmethod
+    def read_with_pause(cls, reader: PayloadReader) -> "ExpiryAllowed":
+        step = cls.read(reader)
+        expiry = step.expiry._replace(pause=WaitPause.read(reader))
+        return step._replace(expiry=expiry, pipe_wait=reader.ordinal(PipeWait, reader.u8()))
+
+
+ContinuousQueryStep = (
+    RulesAdded
+    | ContinuousQueryAdded
+    | ContinuousQueryDropped
+    | ContinuousQueryTakenOver
+    | LossesCleared
+    | PointsChanged
+    | ContinuousQueryAdvanced
+    | ExpiryAllowed
+)
+
+_READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
+    RULES_ADDED: RulesAdded.read,
+    _DROPPED: lambda reader: ContinuousQueryDropped(reader.text()),
+    _POINTS_CHANGED: lambda reader: PointsChanged(reader.text(), read_spans(reader)),
+    _ADVANCED: ContinuousQueryAdvanced.read,
+    _ADDED: ContinuousQueryAdded.read,
+    _ADVANCED_WITH_NOTES: lambda reader: ContinuousQueryAdvanced.read(reader)._replace(notes=RunNotes.read(reader)),
+    _TAKEN_OVER: ContinuousQueryTakenOver.read,
+    _LOSSES_CLEARED: lambda reader: LossesCleared(reader.text()),
+    _EXPIRY_ALLOWED: ExpiryAllowed.read,
+    _EXPIRY_ALLOWED_WITH_PAUSE: ExpiryAllowed.read_with_pause,
+}
+
+
+def read_continuous_query_step(reader: PayloadReader) -> ContinuousQueryStep:
+    kind = bytes((reader.u8(),))
+    if kind not in _READERS:
+        raise MalformedInput(f"{kind[0]} is not a step of continuous queries")
+    return _READERS[kind](reader)

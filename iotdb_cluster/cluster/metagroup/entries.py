@@ -1,0 +1,176 @@
+"""Decodes the entries of the meta log, of every format."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from iotdb_cluster.cluster.metagroup.accounts import AccountChange
+from iotdb_cluster.cluster.metagroup.backups import BackupStep, decode_step
+from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import ContinuousQueryStep, read_continuous_query_step
+from iotdb_cluster.cluster.metagroup.generations import Purged
+from iotdb_cluster.cluster.metagroup.jobs import JobStep, read_job_step
+from iotdb_cluster.cluster.metagroup.pipe_steps import PipeStep, read_pipe_step
+from iotdb_cluster.cluster.metagroup.placement import PlacementStep, read_placement_step
+from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.cluster.metagroup.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownFound
+from iotdb_cluster.cluster.metagroup.zones import NodeAddition, NodeZone
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.generations import named_generations
+from iotdb_cluster.protocol.payloads.moves import Intent, Progress, read_meta_step
+from iotdb_cluster.protocol.payloads.plans import decode_plan
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, i32, read_all, text
+from iotdb_cluster.protocol.payloads.roster import (
+    encode_nodes,
+    read_nodes,
+    read_removal,
+    read_replicas,
+    read_report,
+    read_start,
+)
+from iotdb_cluster.types.entries import Entry, EntryKind, Payload, format_of
+from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.generations import Named
+from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Start
+from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.plans import Plan
+
+
+class NewMembership(NamedTuple):
+    """Only the first one has a `bootstrap`."""
+
+    membership: Membership
+    bootstrap: Bootstrap | None
+
+
+class NodeStart(NamedTuple):
+    identifier: NodeId
+    start: Start
+
+
+class NodeRemoval(NamedTuple):
+    node: Node
+    is_urgent: bool
+
+
+class ReplicaCount(NamedTuple):
+    replicas: int
+
+
+class GroupMembers(NamedTuple):
+    header: NodeId
+    at_index: LogIndex
+    voters: frozenset[NodeId]
+
+
+class NewTagKeys(NamedTuple):
+    keys: PathKeys
+
+
+class DatabasePlan(NamedTuple):
+    """A plan, and the generation of its database if it names one."""
+
+    plan: Plan
+    generations: Named
+
+    @classmethod
+    def decode(cls, data: bytes) -> "DatabasePlan":
+        generations, offset = named_generations(data)
+        return cls(decode_plan(data, offset), generations)
+
+
+@dataclass(frozen=True, slots=True)
+class FormatChange:
+    """The body of a FORMAT entry: `i32 format | str release | nodes`.
+
+    `readers` are the nodes that have said that they read the format. `release` is the one of the proposing node.
+    """
+
+    format: int
+    release: str
+    readers: frozenset[NodeId]
+
+    def payload(self) -> Payload:
+        return Payload(EntryKind.FORMAT, i32(self.format) + text(self.release) + encode_nodes(self.readers))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "FormatChange":
+        return cls(reader.i32(), reader.text(), read_nodes(reader))
+
+
+NodeChange = NodeStart | NodeAddition | NodeRemoval | NodeZone | ReplicaCount | GroupMembers
+SlotStep = PlacementStep | Intent | Progress
+MetaChange = (
+    NewMembership
+    | NodeChange
+    | NewTagKeys
+    | FormatChange
+    | BackupStep
+    | ContinuousQueryStep
+    | SlotStep
+    | AccountChange
+    | Purged
+    | UnknownFound
+    | JobStep
+    | PipeStep
+    | TimeBase
+    | DatabasePlan
+)
+
+
+def format_needed(entry: Entry) -> int:
+    """The format of a directory that holds this entry. A FORMAT entry has the format that it begins."""
+    # If it cannot be decoded, or is beyond this release, the node stops when it applies the entry.
+    begun = int.from_bytes(entry.body[:4]) if entry.kind == EntryKind.FORMAT else 0
+    return max(format_of([entry]), min(begun, NEWEST_FORMAT))
+
+
+def decode_change(kind: int, body: bytes) -> MetaChange | None:
+    """What an entry does to the state; None if it only concerns Raft. Raises `MalformedInput`."""
+    match kind:
+        case EntryKind.EMPTY_CONTENT | EntryKind.TERM_START:
+            return None
+        case EntryKind.MEMBERSHIP:
+            membership, offset = Membership.decode(body)
+            reader = PayloadReader(body, "bootstrap entry", offset)
+            return NewMembership(membership, Bootstrap.read_entry(reader) if reader.left else None)
+        case EntryKind.PHYSICAL_PLAN:
+            return DatabasePlan.decode(body)
+        case EntryKind.NODE_STARTED:
+            return NodeStart(*read_all(read_start, "NODE_STARTED", body))
+        case EntryKind.ADD_NODE:
+            return read_all(NodeAddition.read, "ADD_NODE", body)
+        case EntryKind.NODE_ZONE:
+            return read_all(NodeZone.read, "NODE_ZONE", body)
+        case EntryKind.REMOVE_NODE:
+            return NodeRemoval(*read_all(read_removal, "REMOVE_NODE", body))
+        case EntryKind.REPLICAS:
+            return ReplicaCount(read_all(read_replicas, "REPLICAS", body))
+        case EntryKind.ACCOUNT:
+            return AccountChange.decode(body)
+        case EntryKind.TAG_KEYS:
+            return NewTagKeys(read_all(read_path_keys, "TAG_KEYS", body))
+        case EntryKind.GROUP_MEMBERS:
+            return GroupMembers(*read_all(read_report, "GROUP_MEMBERS", body))
+        case EntryKind.MOVE_STEP:
+            return read_all(read_meta_step, "MOVE_STEP", body)
+        case EntryKind.FORMAT:
+            return read_all(FormatChange.read, "FORMAT", body)
+        case EntryKind.BACKUP:
+            return decode_step(body)
+        case EntryKind.CONTINUOUS_QUERY:
+            return read_all(read_continuous_query_step, "CONTINUOUS_QUERY", body)
+        case EntryKind.SPREAD:
+            return read_all(read_placement_step, "SPREAD", body)
+        case EntryKind.PURGE:
+            return read_all(Purged.read, "PURGE", body)
+        case EntryKind.UNKNOWN_DATABASES:
+            return read_all(UnknownFound.read, "UNKNOWN_DATABASES", body)
+        case EntryKind.JOB:
+            return read_all(read_job_step, "JOB", body)
+        case EntryKind.PIPE:
+            return read_all(read_pipe_step, "PIPE", body)
+        case EntryKind.TIME_BASE:
+            return read_all(TimeBase.read, "TIME_BASE", body)
+        case _:
+            raise MalformedInput(f"the meta group has no entry of kind {kind}")

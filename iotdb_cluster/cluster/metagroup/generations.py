@@ -1,0 +1,122 @@
+"""The generations of databases in the meta log, and the purges of dropped ones: PURGE entries and their state.
+
+A DROP ends a generation and records a purge. The data groups that own slots of the database delete their parts, and
+report that. The record goes when all of them have. Until then the path cannot be created again, and its slots stay
+where they are. So no group ever has to keep two generations of a path apart.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, text
+from iotdb_cluster.storage.partition.moves import Move, MoveBook
+from iotdb_cluster.storage.partition.slots import SlotMap
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation, named
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.plans import DeleteStorageGroupPlan
+
+
+class Dropped(NamedTuple):
+    """One generation of a database. It is dropped only once, so it names its purge."""
+
+    database: str
+    generation: Generation
+
+    def plan(self) -> bytes:
+        """In the meta log this plan is the DROP, and in the log of a data group it is the purge."""
+        return of_generations(named([self.generation]), encode_plan(DeleteStorageGroupPlan(self.database)))
+
+    def encode(self) -> bytes:
+        return text(self.database) + i64(self.generation)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Dropped":
+        return cls(reader.text(), reader.i64())
+
+
+class Purged(NamedTuple):
+    """The body of a PURGE entry: a data group has applied these purges."""
+
+    group: GroupId
+    dropped: tuple[Dropped, ...]
+
+    def payload(self) -> Payload:
+        return Payload(EntryKind.PURGE, i32(self.group) + each(self.dropped, Dropped.encode))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Purged":
+        return cls(GroupId(reader.i32()), reader.each(lambda: Dropped.read(reader), 12))
+
+
+@dataclass(frozen=True, slots=True)
+class Generations:
+    living: Mapping[str, Generation] = field(default_factory=dict)
+    """The databases and unfinished restores, without those of `OLD_GENERATION`."""
+    purges: Mapping[Dropped, frozenset[GroupId]] = field(default_factory=dict)
+    """The purges that are not finished, each with the groups that have reported it."""
+
+    def after_creation(self, database: str, generation: Generation) -> "Generations":
+        return replace(self, living={**self.living, database: generation})
+
+    def without(self, database: str) -> "Generations":
+        return replace(self, living={path: number for path, number in self.living.items() if path != database})
+
+    def with_purge(self, dropped: Dropped) -> "Generations":
+        return replace(self, purges={**self.purges, dropped: frozenset()})
+
+    def after_report(self, report: Purged, table: PartitionTable) -> "Generations":
+        """A late or repeated report has no effect."""
+        purges = dict(self.purges)
+        for dropped in report.dropped:
+            if dropped in purges:
+                purges[dropped] |= {report.group}
+                if purges[dropped].issuperset(region.group for region in table.regions_of(dropped.database)):
+                    del purges[dropped]
+        return replace(self, purges=purges)
+
+    def purge_near(self, path: str) -> Dropped | None:
+        """An unfinished purge at, above or below a path."""
+        near = (one for one in self.purges if is_prefix(one.database, path) or is_prefix(path, one.database))
+        return min(near, default=None)
+
+    def awaited_groups(self, dropped: Dropped, table: PartitionTable) -> list[GroupId]:
+        """The groups that have not reported an unfinished purge yet."""
+        return [group for group, _ in table.regions_of(dropped.database) if group not in self.purges[dropped]]
+
+    def due_purges(self, names: SlotMap, moves: MoveBook) -> list[Dropped]:
+        """The purges that the groups may enter now.
+
+        A move that is copied may bring the points from before a purge to a group that has reported it already. So the
+        purge waits until that move is over, which takes only a moment.
+        """
+        copied = [record.move for record in moves.records if record.copied]
+        return sorted(self.purges.keys() - self._purges_in(copied, names))
+
+    def holds_up(self, move: Move, names: SlotMap) -> bool:
+        """True if a move must not become copied yet, because some of its slots are being purged."""
+        return bool(self._purges_in([move], names))
+
+    def _purges_in(self, moves: Iterable[Move], names: SlotMap) -> set[Dropped]:
+        slots = {slot for move in moves for slot in move.slots}
+        return {one for one in self.purges if not slots.isdisjoint(names.slots_of(one.database))}
+
+    def encode(self) -> bytes:
+        living = each(sorted(self.living), lambda database: text(database) + i64(self.living[database]))
+        return living + each(sorted(self.purges), lambda one: one.encode() + each(sorted(self.purges[one]), i32))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Generations":
+        def read_purge() -> tuple[Dropped, frozenset[GroupId]]:
+            return Dropped.read(reader), frozenset(map(GroupId, reader.each(reader.i32, 4)))
+
+        living = dict(reader.each(lambda: (reader.text(), reader.i64()), 12))
+        if any(generation <= OLD_GENERATION for generation in living.values()):
+            raise MalformedInput("a generation that is not the index of an entry")
+        return cls(living, dict(reader.each(read_purge, 16)))

@@ -1,0 +1,236 @@
+"""`hello`: who this node is, and whether it accepts a peer."""
+
+import threading
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.cluster.metagroup.refusals import Refusals
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.logstore.identity import REJOIN_AFTER_REMOVAL, Identity
+from iotdb_cluster.storage.partition.slots import HASH_SEED, SLOT_COUNT
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
+from iotdb_cluster.types.identity import Node, NodeId, Start, address_text
+from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.version import VERSION
+
+
+class Introductions:
+    """Introduces this node, and decides whether to accept a peer. Thread-safe."""
+
+    def __init__(
+        self,
+        me: Callable[[], Node],
+        settings: Settings,
+        seeds: Sequence[tuple[str, int, int]],
+        identity: Callable[[], Identity],
+        state: Callable[[], MetaState],
+        clock: Clock,
+        is_disk_low: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._me = me
+        self._settings = settings
+        self._identity = identity
+        self._state = state
+        self._clock = clock
+        self._is_disk_low = is_disk_low
+        self._seed_list = ",".join(":".join(map(str, seed)) for seed in sorted(seeds))
+        self._guard = threading.Lock()
+        self._believed: dict[NodeId, Introduction] = {}
+        """The last accepted response at the address of each member. A caller's own words never count: see `clones`."""
+        self.refusals = Refusals(clock)
+        self.newest_format = NEWEST_FORMAT
+        self.format_conflicts: dict[str, str] = {}
+        """By meta address: why a node that this one calls has no format in common with it. Replaced, not changed."""
+        self.foreign_members: dict[NodeId, str] = {}
+        """The members at whose address another cluster responded last, with its id. Replaced, not changed."""
+        self.replaces: NodeId | None = None
+        """The member whose place this node takes when it joins."""
+        self.pg_port = 0
+        """The port for standard SQL, once the node has bound it."""
+        self.rpc_port = settings.rpc_port
+        """The second port for clients; 0 if it is not served."""
+
+    @property
+    def client_port(self) -> int:
+        """Where clients reach this node."""
+        return self.rpc_port or self._settings.local_client_port
+
+    @property
+    def cluster_id(self) -> bytes | None:
+        """The cluster of this node's directory. After a start, the applied state may not have it yet."""
+        return self._identity().cluster_id
+
+    def own(self) -> Introduction:
+        """The introduction that this node sends first on each connection to another node."""
+        identity, settings = self._identity(), self._settings
+        return Introduction(
+            node=self._me(),
+            cluster_id=identity.cluster_id,
+            start=identity.start,
+            recent_starts=identity.recent_starts,
+            seed_list=self._seed_list,
+            blind=identity.cluster_id is None,
+            replica_num=settings.replica_num,
+            timestamp_precision=settings.timestamp_precision,
+            slot_count=SLOT_COUNT,
+            hash_seed=HASH_SEED,
+            cluster_name=settings.cluster_name,
+            required_format=identity.format,
+            newest_format=self.newest_format,
+            release=VERSION,
+            client_port=self.client_port,
+            zone=settings.zone,
+            replaces=self.replaces,
+            time_ms=self._clock.wall_ns() // 1_000_000,
+        )
+
+    def answer(self, peer: Introduction) -> Introduction:
+        """The answer to the introduction of a peer; `refusal` says why the peer is not accepted."""
+        state = self._state()
+        refusal, removed_at = self.refusal_of(peer), None
+        if peer.node.identifier in state.tombstones:
+            removed_at = state.applied
+            refusal = f"node {peer.node.identifier} was removed; {REJOIN_AFTER_REMOVAL}"
+        return replace(
+            self.own(),
+            is_disk_low=self._is_disk_low() if supports(state.format, Feature.WAITING_EXPIRY) else None,
+            refusal=refusal,
+            members=state.nodes,
+            removed_at=removed_at,
+            is_old_copy=refusal is not None and refusal == self._fault_of_starts(peer),
+        )
+
+    def fault_of_answer(self, expected: NodeId | None, peer: Introduction) -> str | None:
+        """Why a connection with this answer to `hello` must not be used, or None.
+
+        `expected` is the node whose registered address was called, if any.
+        """
+        conflict = self._format_conflict(peer)
+        self.note_format_conflict(peer.node.meta_address, conflict)
+        if expected is not None:
+            self._note_cluster_at(expected, peer.cluster_id)
+        if conflict is not None:
+            return conflict
+        if peer.refusal is not None:
+            return f"{peer.node} refuses this node: {peer.refusal}"
+        if expected is not None and peer.node.identifier != expected:
+            return f"{peer.node} answers where node {expected} was expected"
+        return self.refusal_of(peer) if expected is None else self.believe(peer)
+
+    def believe(self, shown: Introduction) -> str | None:
+        """Remember the start that the process at a node's registered address shows. Else return why it is refused."""
+        state, node = self._state(), shown.node
+        with self._guard:
+            refusal = self.refusal_of(shown)
+            # Do not store the starts of unknown nodes: there may be any number of them.
+            if self.identified(node) is None or (state.is_bootstrapped and state.node(node.identifier) is None):
+                return refusal
+            last = self._believed.get(node.identifier)
+            is_late_response = last is not None and shown.start in last.recent_starts
+            if refusal is None:
+                self._believed[node.identifier] = shown
+                self.refusals.note_accepted(node)
+            elif refusal == self._fault_of_starts(shown) and not is_late_response:
+                self.refusals.note_old_copy(node, refusal)
+        return refusal
+
+    def believed(self, node: NodeId) -> Introduction | None:
+        """The last response that `believe` has accepted for a node."""
+        return self._believed.get(node)
+
+    def needs_call_back(self, caller: Introduction) -> bool:
+        """True if a caller claims to be a member, with a start that its registered address has not shown."""
+        identifier = caller.node.identifier
+        is_newcomer = caller.blind and self._state().node(identifier) is None
+        if is_newcomer or self.identified(caller.node) is None:
+            return False  # `addNode` and the bootstrap call it themselves.
+        return caller.start not in self._known_starts(identifier)
+
+    def refusal_of(self, peer: Introduction) -> str | None:
+        """Why this peer is not accepted, or None."""
+        conflict = self._format_conflict(peer)
+        if conflict is not None:
+            return conflict
+        own, identity = self.own(), self._identity()
+        is_bootstrap = identity.cluster_id is None and peer.blind
+        must_be_equal = (*_EQUAL_EVERYWHERE, *_EQUAL_AT_BOOTSTRAP) if is_bootstrap else _EQUAL_EVERYWHERE
+        for name in must_be_equal:
+            theirs, ours = getattr(peer, name), getattr(own, name)
+            if theirs != ours:
+                return f"{name} is {theirs!r} there and {ours!r} here: a cluster has one value"
+        if peer.cluster_id is not None and identity.cluster_id is not None and peer.cluster_id != identity.cluster_id:
+            return f"cluster {peer.cluster_id.hex()} against {identity.cluster_id.hex()} here: another cluster's node"
+        if is_bootstrap and peer.seed_list != self._seed_list:
+            return f"seed_nodes are {peer.seed_list} there and {self._seed_list} here: make the lists equal"
+        return self._fault_of_starts(peer)
+
+    def _format_conflict(self, peer: Introduction) -> str | None:
+        """Why one of the two nodes cannot read what the other one sends, or None."""
+        own = self.own()
+        for old, new in ((peer, own), (own, peer)):
+            if old.newest_format < new.required_format:
+                return (
+                    f"{old.node} reads formats up to {old.newest_format}, but {new.node} has format "
+                    f"{new.required_format}: install release {new.release} or later at {old.node.ip}"
+                )
+        return None
+
+    def note_format_conflict(self, meta_address: tuple[str, int], conflict: str | None) -> None:
+        """Remember for the node's report whether the node at an address has a conflicting format."""
+        address = address_text(meta_address)
+        with self._guard:
+            others = {each: why for each, why in self.format_conflicts.items() if each != address}
+            self.format_conflicts = others if conflict is None else {**others, address: conflict}
+
+    def _note_cluster_at(self, member: NodeId, cluster_id: bytes | None) -> None:
+        """Remember for the node's report whether another cluster responds at the address of a member."""
+        with self._guard:
+            others = {each: named for each, named in self.foreign_members.items() if each != member}
+            if cluster_id is not None and self.cluster_id not in (None, cluster_id):
+                others[member] = cluster_id.hex()
+            self.foreign_members = others
+
+    def identified(self, node: Node) -> Node | None:
+        """The node of an authenticated caller. None if another node has its identifier: `addNode` will refuse it."""
+        registered = self._state().node(node.identifier)
+        return None if registered is not None and registered.meta_address != node.meta_address else node
+
+    def _known_starts(self, node: NodeId) -> list[Start]:
+        """A node may have shown its latest starts only to others, so the meta log counts, too."""
+        believed = self._believed.get(node)
+        starts = (None if believed is None else believed.start, self._state().start_of(node))
+        return [start for start in starts if start is not None]
+
+    def _fault_of_starts(self, peer: Introduction) -> str | None:
+        identifier = peer.node.identifier
+        if self.identified(peer.node) is None:
+            return None
+        for last in self._known_starts(identifier):
+            # A peer drops starts that are older than the last acknowledged one. If this node only knows such a
+            # start, it is behind, and the comparison would prove nothing.
+            if last.count >= peer.starts[0].count and last not in peer.starts:
+                return (
+                    f"node {identifier} does not remember its start number {last.count}: its directory is an old "
+                    "copy. If the newer directory still exists, run only that one. Otherwise 'iotdb-cluster rejoin' "
+                    "brings the stopped node back as a new one, and keeps its files"
+                )
+        return None
+
+    def newest_format_of(self, node: NodeId) -> int:
+        """The newest format that a node reads, by its last response here. Without one, that of all nodes."""
+        if node == self._me().identifier:
+            return self.newest_format
+        return self._believed[node].newest_format if node in self._believed else FORMAT_2
+
+    def client_port_of(self, node: NodeId) -> int | None:
+        """Where clients reach a node; None if it has not responded to this one yet."""
+        if node == self._me().identifier:
+            return self.client_port
+        return self._believed[node].client_port if node in self._believed else None
+
+
+_EQUAL_EVERYWHERE = ("slot_count", "hash_seed", "cluster_name")
+_EQUAL_AT_BOOTSTRAP = ("replica_num", "timestamp_precision")
+"""Later, the meta log has the value."""

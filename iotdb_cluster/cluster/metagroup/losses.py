@@ -1,0 +1,112 @@
+"""The records of what continuous queries and pipes have lost, which SHOW CQ LOSSES and SHOW PIPE LOSSES list."""
+
+from collections.abc import Sequence
+from enum import IntEnum
+from itertools import groupby
+from typing import NamedTuple
+
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, i64, text
+
+LOSSES_MAX = 32
+"""A query or pipe with more losses keeps one for each cause, which covers the times of all of them."""
+
+_SEVERAL = "several databases or series"
+
+
+class LossCause(IntEnum):
+    """Why results are missing or outdated. The numbers are stored."""
+
+    EXPIRED_UNREAD = 1
+    """The wait of an expiry ended before the query had computed the windows."""
+    PARTLY_EXPIRED = 2
+    """Points were written, deleted or first seen in windows that had lost other points by expiry."""
+    LEFT_OUT = 3
+    """The results of some series could not be computed or stored."""
+    EXPIRED_UNSENT = 4
+    """Of a pipe, like the next ones. Points expired before they were sent, because a disk was low."""
+    EXPIRED_LEFT_OUT = 5
+    """Points expired while the centre could not take some series."""
+    DELETE_NOT_CARRIED = 6
+    """The centre may have points at the times of a DELETE that the edge never had."""
+    VALUES_KEPT = 7
+    """The centre has other values than the edge of a new or adopted pipe, and they may be newer."""
+    LABELS_KEPT = 20
+    """As `VALUES_KEPT`, for tags, attributes and aliases. Like the next ones, it needs `Feature.PIPE_NOTES`."""
+    TOO_OLD_FOR_CENTRE = 21
+    """The centre's time to live has refused newly written points."""
+    CENTRE_RESTORED = 22
+    """The centre has gone back in time, and the edge cannot send expired points again."""
+    DELETE_AFTER_EXPIRY = 23
+    """The edge's expiry had once reached the times of a DELETE. So a missing point may have expired instead."""
+    DELETE_SWITCHED_OFF = 24
+    """A DELETE was pending when a sender started that carries none."""
+    DELETE_LEFT_OUT = 25
+    """A DELETE has matched a series that the centre cannot take."""
+    SOURCE_DROPPED = 26
+    """DROP DATABASE has ended the pipe."""
+    GAP_TOO_LONG = 40
+    """`increase` has left out the rise across a gap. Like the next ones, it needs `Feature.METER_QUERIES`."""
+    READING_EXPIRED = 41
+    """A rise is unknown, because one of its two readings had expired when the other one came."""
+    RESTART_ASSUMED = 42
+    LEAP_NOT_COUNTED = 43
+    FIRST_READING = 44
+    """No reading comes before this one, but one may have expired without leaving a result."""
+
+    @property
+    def is_notice(self) -> bool:
+        """True for what healthy counters do, too. It is listed, but raises no alarm."""
+        return self in (LossCause.RESTART_ASSUMED, LossCause.LEAP_NOT_COUNTED, LossCause.FIRST_READING)
+
+    @property
+    def is_of_format_6(self) -> bool:
+        return self <= LossCause.VALUES_KEPT
+
+
+class Loss(NamedTuple):
+    """A time range that a continuous query or a pipe could not keep up to date.
+
+    The windows of a query may lack results there, or have outdated ones. A pipe's centre may differ from its edge.
+    """
+
+    owner: str
+    """The name of the query or the pipe."""
+    cause: LossCause
+    detail: str
+    """The database or the series that it concerns."""
+    first: int
+    last: int
+
+    def encode(self) -> bytes:
+        return text(self.owner) + bytes((self.cause,)) + text(self.detail) + i64(self.first) + i64(self.last)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Loss":
+        return cls(reader.text(), reader.ordinal(LossCause, reader.u8()), reader.text(), reader.i64(), reader.i64())
+
+
+def read_losses(reader: PayloadReader) -> tuple[Loss, ...]:
+    return reader.each(lambda: Loss.read(reader), 25)
+
+
+def joined_losses(losses: Sequence[Loss]) -> list[Loss]:
+    """Join the sorted losses of one query or pipe where they touch. If too many are left, join all of each cause."""
+    joined: list[Loss] = []
+    for loss in losses:
+        before = joined[-1] if joined else None
+        if before and (before.cause, before.detail) == (loss.cause, loss.detail) and loss.first <= before.last + 1:
+            joined[-1] = before._replace(last=max(before.last, loss.last))
+        else:
+            joined.append(loss)
+    if len(joined) <= LOSSES_MAX:
+        return joined
+    return [_hull(list(same)) for _, same in groupby(joined, key=lambda loss: loss.cause)]
+
+
+def _hull(losses: Sequence[Loss]) -> Loss:
+    details = {loss.detail for loss in losses}
+    return losses[0]._replace(
+        detail=details.pop() if len(details) == 1 else _SEVERAL,
+        first=min(loss.first for loss in losses),
+        last=max(loss.last for loss in losses),
+    )

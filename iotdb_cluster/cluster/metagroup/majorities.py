@@ -1,0 +1,63 @@
+"""Decides whether a change of nodes or replicas leaves every group a live majority.
+
+The leader of the meta group asks this before it logs REMOVE_NODE or REPLICAS.
+"""
+
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.protocol.payloads.roster import read_removal, read_replicas, remove_node_payload
+from iotdb_cluster.storage.partition.moves import MoveBook
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.identity import GroupId, NodeId
+
+Nodes = frozenset[NodeId]
+
+
+class MajorityMissing(RequestError):
+    """The change would leave a group without a live majority. Nothing was changed."""
+
+
+def checked_change(payload: Payload, roster: Roster, book: MoveBook, live: Nodes) -> Payload:
+    """Return the entry to log, or raise `MajorityMissing`. `live` are the nodes that answer the leader."""
+    if payload.kind == EntryKind.REPLICAS:
+        count = read_all(read_replicas, "REPLICAS", payload.body)
+        # Whether the format allows a change during a removal is decided when the entry is applied.
+        after = roster.after_replicas(count, roster.table.meta_index, may_relieve=True)
+        if after is not roster and (missing := _missing_majority(roster, after, book, live, None)):
+            remedy = "start or replace these nodes first"
+            raise MajorityMissing(f"{count} replicas are not possible now: {missing}; {remedy}")
+        return payload
+    node, _ = read_all(read_removal, "REMOVE_NODE", payload.body)
+    registered = roster.node(node.identifier)
+    if registered is None or roster.is_joining(node.identifier) or node.identifier in roster.leaving:
+        return payload
+    # The removal of a dead node waits for nothing: its groups lack a replica, and other changes may wait for it.
+    # The entry says so, because the nodes that apply it cannot know who is alive.
+    is_urgent = node.identifier not in live
+    after = roster.after_removing(registered, is_urgent=is_urgent)
+    if missing := _missing_majority(roster, after, book, live, node.identifier):
+        raise MajorityMissing(f"{registered} can't be removed now: {missing}")
+    return remove_node_payload(registered, is_urgent=is_urgent)
+
+
+def _missing_majority(before: Roster, after: Roster, book: MoveBook, live: Nodes, removed: NodeId | None) -> str | None:
+    """Name a group without a live majority, before or after the change: one of the `removed` node, or one that changes.
+
+    A live majority has every committed entry, so new members can copy all of them. A group that is about to end
+    gets no new members, but it needs a majority to finish its moves.
+    """
+    voters = before.membership.voters
+    affected = {"the meta group": (voters, voters - {removed})} if removed in voters else {}
+    for record in before.groups:
+        wanted = after.wanted_members(record.header.identifier)
+        if wanted is None and GroupId(record.header.identifier) in book.groups:
+            wanted = record.members
+        if wanted is not None and (wanted != record.members if removed is None else removed in record.members):
+            affected[f"the data group of header {record.header.identifier}"] = (record.members, wanted)
+    for name, memberships in affected.items():
+        for members in memberships:
+            if 2 * len(members & live) <= len(members):
+                silent = ", ".join(str(before.node(member) or member) for member in sorted(members - live))
+                return f"of the {len(members)} members of {name} too many do not answer ({silent})"
+    return None

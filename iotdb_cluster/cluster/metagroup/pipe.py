@@ -1,0 +1,288 @@
+"""What the meta group knows about one pipe, at the edge and at the centre (docs/internals/pipes.md)."""
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, read_losses
+from iotdb_cluster.cluster.metagroup.pipe_notes import LEFT_OUT_MAX, PipeNotes, Protection
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, encode_spans, read_backlog, read_spans
+from iotdb_cluster.protocol.payloads.pipes import encode_database, read_database
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, Database
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.series_ranges import ALL_SERIES, SeriesRanges
+
+LEASE_MS = 45_000
+"""A second sender may take over when the first one has made no step for so long."""
+
+_LAG_RANGE_MS = (0, 1 << 53)
+_LOSS_COUNT_RANGE = (0, (1 << 31) - 1)
+
+
+def _read_number(reader: PayloadReader, name: str, bounds: tuple[int, int]) -> int:
+    """For the numbers of a sender that SHOW PIPES and the reports compute with."""
+    if not bounds[0] <= (number := reader.i64()) <= bounds[1]:
+        raise MalformedInput(f"{reader.what}: {name} is {number}, but must be from {bounds[0]} to {bounds[1]}")
+    return number
+
+
+class PipeOptions(NamedTuple):
+    """What the sender's command line says. Each start may change all but the name and the database."""
+
+    name: str
+    database: str
+    centre: str
+    """Its addresses, for people."""
+    target: str
+    interval_ms: int
+    carries_deletes: bool
+
+    def encode(self) -> bytes:
+        texts = b"".join(map(text, (self.name, self.database, self.centre, self.target)))
+        return texts + i64(self.interval_ms) + bytes((self.carries_deletes,))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "PipeOptions":
+        return cls(
+            name=reader.text(),
+            database=reader.text(),
+            centre=reader.text(),
+            target=reader.text(),
+            interval_ms=_read_number(reader, "the interval", INTERVAL_RANGE_MS),
+            carries_deletes=reader.boolean(),
+        )
+
+
+class Sweep(NamedTuple):
+    """How far the daily comparison has come in the older times, and when it last ended."""
+
+    next_time: int = LEAST_TIME
+    ended_at_ms: int = 0
+
+    def encode(self) -> bytes:
+        return i64(self.next_time) + i64(self.ended_at_ms)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Sweep":
+        return cls(reader.i64(), reader.i64())
+
+
+class Link(NamedTuple):
+    """What the edge knows about the target."""
+
+    target_id: bytes = b""
+    checkpoint: int = 0
+    """The target has stored this checkpoint, or the next one. Otherwise one side has gone back in time."""
+    unconfirmed: tuple[Span, ...] = ()
+    """The times that were finished since that checkpoint."""
+    protected_ranges: tuple[Span, ...] = (ALL_TIMES,)
+    """At these times the centre may have points that the edge never had. So no delete is carried there."""
+    is_adopted: bool = False
+    """True if its values at those times may be newer than the edge's. `Pipe.protection` is more exact."""
+
+    def encode(self) -> bytes:
+        spans = encode_spans(self.unconfirmed) + encode_spans(self.protected_ranges)
+        return blob(self.target_id) + i64(self.checkpoint) + spans + bytes((self.is_adopted,))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Link":
+        return cls(reader.blob(), reader.i64(), read_spans(reader), read_spans(reader), reader.boolean())
+
+
+class Pipe(NamedTuple):
+    """A pipe at its edge. Times that end in `_ms` are the agreed time of the edge's nodes."""
+
+    options: PipeOptions
+    user: str
+    created_ms: int
+    lease_id: bytes = b""
+    """A random number of the sender that has the lease. Empty if the last one has released it."""
+    stepped_at_ms: int = 0
+    changes: Backlog = Backlog()
+    """The times at which points were written or deleted. Its round counts all steps of the pipe."""
+    checks: Backlog = Backlog(taken=(ALL_TIMES,))
+    """The times at which the sides may differ for another reason. At first, that is the history."""
+    link: Link = Link()
+    taken_at_ms: int = 0
+    delivered_ms: int = 0
+    """All that was acknowledged before this time is at the centre, or is listed here. 0 until the history is sent."""
+    left_out: str = ""
+    """For people: names some of the series that the centre cannot take."""
+    sweep: Sweep = Sweep()
+    losses: tuple[Loss, ...] = ()
+    notes: PipeNotes = PipeNotes()
+    """`encode` leaves them out, because its bytes are those of format 6."""
+
+    @property
+    def name(self) -> str:
+        return self.options.name
+
+    @property
+    def pending(self) -> tuple[Span, ...]:
+        return *self.changes.taken, *self.changes.waiting, *self.checks.taken, *self.checks.waiting
+
+    @property
+    def protection(self) -> Protection:
+        """Until a sender has stored what differs, that may be any label, and any value in the protected ranges."""
+        if self.notes.protection is not None:
+            return self.notes.protection
+        if not self.link.is_adopted:
+            return Protection()
+        return Protection(self.link.protected_ranges, labels=SeriesRanges({ALL_SERIES: (ALL_TIMES,)}))
+
+    @property
+    def held_devices(self) -> frozenset[str]:
+        """The whole paths of the devices that have a series which is left out."""
+        return frozenset(self.options.database + series.device for series in self.notes.left_out or ())
+
+    def held_rules(self, rules: Collection[str]) -> frozenset[str]:
+        """Those rules of an expiry that must not advance, because the edge has the only copy of a left-out series."""
+        if len(self.notes.left_out or ()) >= LEFT_OUT_MAX:
+            return frozenset(rules)
+        return self.held_devices.intersection(rules)
+
+    def first_pending_after(self, time: int) -> int:
+        """The earliest time after this one that the pipe has yet to look at."""
+        return min((max(span.first, time + 1) for span in self.pending if span.last > time), default=GREATEST_TIME)
+
+    def has_sender(self, now_ms: int) -> bool:
+        """A lease also ends if the clocks were set back by more than its length."""
+        return bool(self.lease_id) and abs(now_ms - self.stepped_at_ms) < LEASE_MS
+
+    def lag_ms(self, now_ms: int) -> int:
+        return max(0, now_ms - (self.delivered_ms or self.created_ms))
+
+    def encode(self) -> bytes:
+        parts = (
+            self.options.encode() + text(self.user) + i64(self.created_ms),
+            blob(self.lease_id) + i64(self.stepped_at_ms),
+            encode_backlog(self.changes) + encode_backlog(self.checks) + self.link.encode(),
+            i64(self.taken_at_ms) + i64(self.delivered_ms),
+            text(self.left_out) + self.sweep.encode() + each(self.losses, Loss.encode),
+        )
+        return b"".join(parts)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Pipe":
+        return cls(
+            options=PipeOptions.read(reader),
+            user=reader.text(),
+            created_ms=reader.i64(),
+            lease_id=reader.blob(),
+            stepped_at_ms=reader.i64(),
+            changes=read_backlog(reader),
+            checks=read_backlog(reader),
+            link=Link.read(reader),
+            taken_at_ms=reader.i64(),
+            delivered_ms=reader.i64(),
+            left_out=reader.text(),
+            sweep=Sweep.read(reader),
+            losses=read_losses(reader),
+        )
+
+
+class IncomingPipe(NamedTuple):
+    """A pipe at its centre, by its last checkpoint."""
+
+    name: str
+    target: Database
+    source: Database
+    source_created_ms: int
+    """When the edge has created the pipe. It tells a pipe from a dropped one of the same name."""
+    origins: tuple[bytes, ...]
+    """The ids of the databases whose points reach the source through other pipes."""
+    fencing_token: bytes
+    """The centre refuses writes with any other token. A sender draws a new random one after each error."""
+    checkpoint: int
+    interval_ms: int
+    reported_lag_ms: int
+    left_out: str
+    loss_count: int
+    user: str = ""
+    address: str = ""
+    created_ms: int = 0
+    at_ms: int = 0
+
+    def lag_ms(self, now_ms: int) -> int:
+        """It does not depend on the clocks of the edge, which may be wrong."""
+        return self.reported_lag_ms + max(0, now_ms - self.at_ms)
+
+    def encode(self) -> bytes:
+        parts = (
+            text(self.name) + encode_database(self.target) + encode_database(self.source),
+            i64(self.source_created_ms) + each(self.origins, blob) + blob(self.fencing_token) + i64(self.checkpoint),
+            i64(self.interval_ms) + i64(self.reported_lag_ms) + text(self.left_out) + i64(self.loss_count),
+            text(self.user) + text(self.address) + i64(self.created_ms) + i64(self.at_ms),
+        )
+        return b"".join(parts)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "IncomingPipe":
+        return cls(
+            name=reader.text(),
+            target=read_database(reader),
+            source=read_database(reader),
+            source_created_ms=reader.i64(),
+            origins=reader.each(reader.blob, 4),
+            fencing_token=reader.blob(),
+            checkpoint=reader.i64(),
+            interval_ms=_read_number(reader, "the interval", INTERVAL_RANGE_MS),
+            reported_lag_ms=_read_number(reader, "the lag", _LAG_RANGE_MS),
+            left_out=reader.text(),
+            loss_count=_read_number(reader, "the number of losses", _LOSS_COUNT_RANGE),
+            user=reader.text(),
+            address=reader.text(),
+            created_ms=reader.i64(),
+            at_ms=reader.i64(),
+        )
+
+
+class PipeView(NamedTuple):
+    """What a node tells a sender about one side."""
+
+    database: Database
+    now_ms: int
+    outgoing: Pipe | None
+    """The pipe with the requested name, if it reads this database."""
+    incoming: IncomingPipe | None
+    """The pipe that writes to this database, whatever its name is."""
+    stores_notes: bool = False
+    """True if the side has `Feature.PIPE_NOTES`."""
+    is_former_target: bool = False
+    """True if the pipe that wrote to this database was dropped. Only a side with notes knows that."""
+
+    def encode(self) -> bytes:
+        """The part that senders of every release read."""
+        outgoing = each([_in_format_6(self.outgoing)] if self.outgoing else [], Pipe.encode)
+        incoming = each([self.incoming] if self.incoming else [], IncomingPipe.encode)
+        return encode_database(self.database) + i64(self.now_ms) + outgoing + incoming
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "PipeView":
+        database = read_database(reader)
+        now_ms = reader.i64()
+        outgoing = reader.each(lambda: Pipe.read(reader), 1)
+        incoming = reader.each(lambda: IncomingPipe.read(reader), 1)
+        return cls(database, now_ms, next(iter(outgoing), None), next(iter(incoming), None))
+
+    def encode_notes(self) -> bytes | None:
+        """The part that format 7 adds. A sender of release 0.5.0 ignores it."""
+        if not self.stores_notes:
+            return None
+        pipe = self.outgoing
+        of_pipe = b"" if pipe is None else pipe.notes.encode() + each(pipe.losses, Loss.encode)
+        return of_pipe + bytes((self.is_former_target,))
+
+    def with_notes(self, reader: PayloadReader) -> "PipeView":
+        pipe = self.outgoing
+        if pipe is not None:
+            pipe = pipe._replace(notes=PipeNotes.read(reader), losses=read_losses(reader))
+        return self._replace(outgoing=pipe, stores_notes=True, is_former_target=reader.boolean())
+
+
+def _in_format_6(pipe: Pipe) -> Pipe:
+    """A sender of release 0.5.0 only counts the losses, but it fails on a cause that it does not know."""
+    losses = [loss if loss.cause.is_of_format_6 else loss._replace(cause=LossCause.LEFT_OUT) for loss in pipe.losses]
+    return pipe._replace(losses=tuple(losses))

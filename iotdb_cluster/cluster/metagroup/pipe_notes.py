@@ -1,0 +1,141 @@
+"""What a sender has found out about the centre, and has the edge store for it. Needs `Feature.PIPE_NOTES`."""
+
+from collections.abc import Callable
+from typing import NamedTuple, TypeVar
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
+from iotdb_cluster.protocol.payloads.pipes import encode_expired, read_expired
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, text
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
+from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.series_ranges import SeriesRanges
+
+T = TypeVar("T")
+
+LEFT_OUT_MAX = 256
+"""A list of so many series may be cut off. Then any series of the pipe may be left out."""
+
+_TYPES: dict[int, DataType | LogicalType] = {int(kind): kind for kinds in (DataType, LogicalType) for kind in kinds}
+
+
+class Protection(NamedTuple):
+    """What the pipe must not overwrite, because the centre had it when the pipe was created or adopted."""
+
+    uncompared: tuple[Span, ...] = ()
+    """The sides were not compared at these times since then. So all values are protected there."""
+    values: SeriesRanges = SeriesRanges()
+    """Where the comparison has found other values at the centre."""
+    labels: SeriesRanges = SeriesRanges()
+    """The series that may have a tag, attribute or alias of their own at the centre. Each range has all times."""
+    listed_labels: bytes = b""
+    """A digest of the edge's labels that were not sent. The same ones are listed as a loss only once."""
+
+    def encode(self) -> bytes:
+        ranges = _encode_ranges(self.values) + _encode_ranges(self.labels)
+        return encode_spans(self.uncompared) + ranges + blob(self.listed_labels)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Protection":
+        return cls(read_spans(reader), _read_ranges(reader), _read_ranges(reader), reader.blob())
+
+
+class LeftOutSeries(NamedTuple):
+    """A series of the edge that the centre cannot take."""
+
+    device: str
+    name: str
+    edge_type: DataType | LogicalType
+    centre_type: DataType | LogicalType | None
+    """None if the centre cannot create it, because it has other series above or below its path."""
+
+    @property
+    def key(self) -> SeriesKey:
+        return self.device, self.name
+
+    def encode(self) -> bytes:
+        types = _encode_type(self.edge_type) + _encode_optional(self.centre_type, _encode_type)
+        return text(self.device) + text(self.name) + types
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "LeftOutSeries":
+        return cls(reader.text(), reader.text(), _read_type(reader), _read_optional(reader, _read_type))
+
+
+class CentreExpiry(NamedTuple):
+    """The expired times of the centre's last `DigestResponse`."""
+
+    deleted: ExpiredTimes = ExpiredTimes()
+    refused: ExpiredTimes = ExpiredTimes()
+
+    def encode(self) -> bytes:
+        return encode_expired(self.deleted) + encode_expired(self.refused)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "CentreExpiry":
+        return cls(read_expired(reader), read_expired(reader))
+
+
+class PipeNotes(NamedTuple):
+    """In a pipe, a part is None until a sender has stored it. In a step, it is None if it stays as it is."""
+
+    protection: Protection | None = None
+    left_out: tuple[LeftOutSeries, ...] | None = None
+    centre_expiry: CentreExpiry | None = None
+
+    def after(self, changes: "PipeNotes") -> "PipeNotes":
+        return PipeNotes._make(old if new is None else new for old, new in zip(self, changes, strict=True))
+
+    def changes_since(self, stored: "PipeNotes") -> "PipeNotes":
+        return PipeNotes._make(None if new == old else new for old, new in zip(stored, self, strict=True))
+
+    def encode(self) -> bytes:
+        parts = (
+            _encode_optional(self.protection, Protection.encode),
+            _encode_optional(self.left_out, lambda series: each(series, LeftOutSeries.encode)),
+            _encode_optional(self.centre_expiry, CentreExpiry.encode),
+        )
+        return b"".join(parts)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "PipeNotes":
+        return cls(
+            protection=_read_optional(reader, Protection.read),
+            left_out=_read_optional(reader, _read_left_out),
+            centre_expiry=_read_optional(reader, CentreExpiry.read),
+        )
+
+
+def _read_left_out(reader: PayloadReader) -> tuple[LeftOutSeries, ...]:
+    series = reader.each(lambda: LeftOutSeries.read(reader), 10)
+    if len(series) > LEFT_OUT_MAX:
+        raise MalformedInput(f"{reader.what} leaves out {len(series)} series, but may name only {LEFT_OUT_MAX}")
+    return series
+
+
+def _encode_ranges(ranges: SeriesRanges) -> bytes:
+    return each(sorted(ranges.spans), lambda key: text(key[0]) + text(key[1]) + encode_spans(ranges.spans[key]))
+
+
+def _read_ranges(reader: PayloadReader) -> SeriesRanges:
+    return SeriesRanges(dict(reader.each(lambda: ((reader.text(), reader.text()), read_spans(reader)), 12)))
+
+
+def _encode_type(kind: int) -> bytes:
+    return bytes((kind,))
+
+
+def _read_type(reader: PayloadReader) -> DataType | LogicalType:
+    number = reader.u8()
+    if number not in _TYPES:
+        raise MalformedInput(f"{reader.what}: unknown type {number}")
+    return _TYPES[number]
+
+
+def _encode_optional(value: T | None, encode: Callable[[T], bytes]) -> bytes:
+    return b"\0" if value is None else b"\1" + encode(value)
+
+
+def _read_optional(reader: PayloadReader, read: Callable[[PayloadReader], T]) -> T | None:
+    return read(reader) if reader.boolean() else None

@@ -1,0 +1,122 @@
+"""SPREAD entries of the meta log, their effect, and their part of a snapshot."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, pairs, text
+from iotdb_cluster.storage.partition.moves import MoveBook
+from iotdb_cluster.storage.partition.placement import Placement, Sizes, spaced
+from iotdb_cluster.storage.partition.regrouping import even_count
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.slots import SLOT_COUNT, SlotMap, slot_of
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types.buckets import AUTO_GROUPS, BUCKETS
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.identity import NodeId, Slot
+from iotdb_cluster.types.paths import ROOT
+
+SPREAD_MAX_COUNT = 1_000
+"""The most paths that were ever spread. Each keeps its slots in the table."""
+
+
+class Spread(NamedTuple):
+    """Spread a database over at most `limit` groups. With `is_for_new`, only if it can still be created."""
+
+    database: str
+    limit: int
+    is_for_new: bool
+
+
+class SizeReport(NamedTuple):
+    """The sizes of the slots that one group serves."""
+
+    sizes: Sizes
+
+
+class PlacementPlan(NamedTuple):
+    round: int
+    wanted: Mapping[Slot, NodeId]
+
+
+PlacementStep = Spread | SizeReport | PlacementPlan
+
+
+def after_spread(step: Spread, roster: Roster, old: Placement, book: MoveBook) -> tuple[PartitionTable, Placement]:
+    """A new database begins on all of its groups. An existing one begins where it is, and waits for a plan."""
+    database, table, home = step.database, roster.table, slot_of(step.database)
+    if not AUTO_GROUPS <= step.limit <= BUCKETS:
+        raise MetadataRefused(f"a database can be spread over 1 to {BUCKETS} data groups, not over {step.limit}")
+    new = replace(old, limits={**old.limits, database: step.limit})
+    if database in old.limits:
+        return table, new.with_due(database)
+    if step.limit == 1 and not step.is_for_new:
+        return table, old
+    if len(old.limits) >= SPREAD_MAX_COUNT:
+        raise MetadataRefused(f"{SPREAD_MAX_COUNT} databases were spread, which is the most: use the name of one again")
+    if step.is_for_new:
+        count = even_count(len(roster.staying), table.replica_num) if step.limit == AUTO_GROUPS else step.limit
+        return table.with_spread(database, spaced(roster.staying, table.header_of(home), count)), new
+    if any(home in record.move.slots for record in book.records):
+        raise ChangeRunning(f"{database} is moving to other nodes: try again when 'iotdb-cluster status' shows no move")
+    return table.with_spread(database, [table.header_of(home)]), new.with_due(database)
+
+
+def placement_payload(step: PlacementStep) -> Payload:
+    """A number for the step, then its fields."""
+    match step:
+        case Spread(database, limit, is_for_new):
+            body = b"\1" + text(database) + i32(limit) + bytes((is_for_new,))
+        case SizeReport(sizes):
+            body = b"\2" + _sizes(sizes)
+        case PlacementPlan(number, wanted):
+            body = b"\3" + i64(number) + pairs(sorted(wanted.items()))
+    return Payload(EntryKind.SPREAD, body)
+
+
+def read_placement_step(reader: PayloadReader) -> PlacementStep:
+    match reader.u8():
+        case 1:
+            return Spread(reader.text(), reader.i32(), reader.boolean())
+        case 2:
+            return SizeReport(_read_sizes(reader))
+        case 3:
+            return PlacementPlan(reader.i64(), _read_owners(reader))
+        case number:
+            raise MalformedInput(f"{number} is not a step of a SPREAD entry")
+
+
+def encode_placement(names: SlotMap, placement: Placement) -> bytes:
+    limits = each(names.spread, lambda database: text(database) + i32(placement.limits[database]))
+    plan = pairs(sorted(placement.wanted.items())) + each(sorted(placement.due), text) + i64(placement.round)
+    return limits + _sizes(placement.sizes) + plan
+
+
+def read_placement(reader: PayloadReader, table: PartitionTable) -> tuple[PartitionTable, Placement]:
+    """The table comes back with the names of its spread databases."""
+    limits = dict(reader.each(lambda: (reader.text(), reader.i32()), 8))
+    sizes, wanted, due = _read_sizes(reader), _read_owners(reader), frozenset(reader.each(reader.text, 4))
+    names, slots = SlotMap(tuple(limits)), range(len(table.owners))
+    fits = names.slot_count == max(SLOT_COUNT, len(slots)) and all(slot in slots for slot in wanted)
+    if not fits or due - {ROOT, *limits} or min(limits.values(), default=0) < AUTO_GROUPS:
+        raise MalformedInput("the placement of slots does not fit the partition table")
+    return replace(table, slot_map=names), Placement(limits, sizes, wanted, due, reader.i64())
+
+
+def _sizes(sizes: Sizes) -> bytes:
+    def encode(database: str) -> bytes:
+        return text(database) + each(sorted(sizes[database].items()), lambda pair: i32(pair[0]) + i64(pair[1]))
+
+    return each(sorted(sizes), encode)
+
+
+def _read_sizes(reader: PayloadReader) -> Sizes:
+    def read_slots() -> dict[Slot, int]:
+        return dict(reader.each(lambda: (reader.i32(), max(0, reader.i64())), 12))
+
+    return dict(reader.each(lambda: (reader.text(), read_slots()), 8))
+
+
+def _read_owners(reader: PayloadReader) -> dict[Slot, NodeId]:
+    return {slot: NodeId(header) for slot, header in reader.pairs()}

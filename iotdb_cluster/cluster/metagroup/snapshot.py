@@ -1,0 +1,199 @@
+"""The snapshot of the meta group. It compacts the log, fills new nodes, and is the catalog of a backup."""
+
+import struct
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeVar
+
+from iotdb_cluster.cluster.metagroup.accounts import Accounts
+from iotdb_cluster.cluster.metagroup.backups import Backups
+from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap, read_precision
+from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import RulesAdded, read_continuous_query_step
+from iotdb_cluster.cluster.metagroup.generations import Generations
+from iotdb_cluster.cluster.metagroup.jobs import Jobs
+from iotdb_cluster.cluster.metagroup.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.placement import encode_placement, read_placement
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownDatabases
+from iotdb_cluster.cluster.metagroup.zones import Zones
+from iotdb_cluster.errors import MalformedInput, UnknownVersion
+from iotdb_cluster.protocol.payloads.moves import encode_book, encode_slots, read_book, read_slots
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
+from iotdb_cluster.protocol.payloads.roster import encode_roster, read_roster, read_start, started_payload
+from iotdb_cluster.protocol.payloads.snapshots import decode_meta_snapshot, encode_meta_snapshot
+from iotdb_cluster.storage.partition.placement import Placement
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT
+from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.snapshots import MetaSnapshot
+
+T = TypeVar("T")
+
+SNAPSHOT_VERSION = 3
+
+ACCOUNTS_SECTION = "accounts"
+TTLS_SECTION = "ttls"
+TAG_KEYS_SECTION = "tag keys"
+PRECISION_SECTION = "timestamp precision"
+FORMAT_SECTION = "format"
+BACKUPS_SECTION = "backups"
+CONTINUOUS_QUERIES_SECTION = "continuous queries"
+QUERY_UPKEEP_SECTION = "continuous query upkeep"
+EXPIRY_PAUSES_SECTION = "expiry pauses"
+PLACEMENT_SECTION = "placement"
+GENERATIONS_SECTION = "generations"
+UNKNOWN_DATABASES_SECTION = "unknown databases"
+MOVED_BUCKETS_SECTION = "moved buckets"
+JOBS_SECTION = "jobs"
+ZONES_SECTION = "zones"
+PIPES_SECTION = "pipes"
+PIPE_NOTES_SECTION = "pipe notes"
+LOST_FILES_SECTION = "lost files"
+TIME_BASE_SECTION = "time base"
+
+_POSITION = struct.Struct(">qq")
+
+
+@dataclass(frozen=True, slots=True)
+class MetaImage:
+    """The state after the entry `last`."""
+
+    last: EntryId
+    membership: Membership
+    state: MetaState
+
+
+def encode_image(image: MetaImage) -> bytes:
+    """Encode the mirrored snapshot with the databases, then position, membership and state."""
+    extension = (
+        _POSITION.pack(image.last.term, image.last.index) + image.membership.encode() + encode_state(image.state)
+    )
+    return encode_meta_snapshot(MetaSnapshot((), tuple(sorted(image.state.databases)), extension))
+
+
+def decode_image(data: bytes) -> MetaImage:
+    """Raises `MalformedInput`, also for a snapshot with the mirrored bytes only."""
+    extension = decode_meta_snapshot(data).extension
+    if len(extension) < _POSITION.size:
+        raise MalformedInput("a meta snapshot without position and membership can't be installed")
+    term, index = _POSITION.unpack_from(extension)
+    membership, offset = Membership.decode(extension, _POSITION.size)
+    return MetaImage(EntryId(term, index), membership, decode_state(extension[offset:]))
+
+
+def encode_state(state: MetaState) -> bytes:
+    """Encode the whole state. Equal states give equal bytes. Empty sections are left out."""
+    sections = {
+        FORMAT_SECTION: state.format != FORMAT_2 and i32(state.format),
+        BACKUPS_SECTION: state.backups != Backups() and state.backups.encode(),
+        ACCOUNTS_SECTION: not state.accounts.is_empty and state.accounts.encode(),
+        TTLS_SECTION: bool(state.ttls) and state.ttls.encode(),
+        CONTINUOUS_QUERIES_SECTION: state.continuous_queries.encode_rules(),
+        QUERY_UPKEEP_SECTION: state.continuous_queries.encode_upkeep(),
+        EXPIRY_PAUSES_SECTION: state.continuous_queries.encode_pauses(),
+        PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
+        GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
+        JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
+        PIPES_SECTION: bool(state.pipes) and state.pipes.encode(),
+        PIPE_NOTES_SECTION: state.pipes.encode_notes(),
+        LOST_FILES_SECTION: bool(state.pipes.known_losses) and state.pipes.encode_known_losses(),
+        TIME_BASE_SECTION: state.time_base is not None and state.time_base.encode(),
+        ZONES_SECTION: state.zones != Zones() and state.zones.encode(),
+        UNKNOWN_DATABASES_SECTION: state.unknown_databases != UnknownDatabases() and state.unknown_databases.encode(),
+        MOVED_BUCKETS_SECTION: bool(state.moved_buckets) and encode_slots(state.moved_buckets),
+        TAG_KEYS_SECTION: bool(state.tag_keys.entries) and state.tag_keys.encode(),
+        PRECISION_SECTION: state.precision is not Precision.MS and text(state.precision),
+    }
+    parts = [
+        i32(SNAPSHOT_VERSION) + i64(state.applied),
+        each([state.bootstrap] if state.bootstrap else [], Bootstrap.encode),
+        each([state.roster] if state.roster else [], encode_roster),
+        each(state.databases, text),
+        each(state.starts, lambda pair: started_payload(*pair).body),
+        encode_book(state.moves),
+    ]
+    return b"".join(parts + [text(name) + blob(data) for name, data in sections.items() if data])
+
+
+def decode_state(data: bytes) -> MetaState:
+    """Raises `MalformedInput`."""
+    reader = PayloadReader(data, "meta snapshot")
+    version = reader.i32()
+    if version != SNAPSHOT_VERSION:
+        raise UnknownVersion(f"a meta snapshot of version {version}")
+    applied = reader.i64()
+    state = MetaState(
+        applied=applied,
+        bootstrap=_only(reader.each(lambda: Bootstrap.read(reader), 1)),
+        roster=_only(reader.each(lambda: read_roster(reader), 1)),
+        databases=reader.each(reader.text, 4),
+        starts=reader.each(lambda: read_start(reader), 20),
+        moves=read_book(reader),
+    )
+    while reader.left:
+        state = _with_section(state, reader.text(), reader.blob())
+    reader.expect_end()
+    if list(state.databases) != sorted(set(state.databases)):
+        raise MalformedInput("databases that are not in ascending order")
+    return state
+
+
+def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
+    if name == ACCOUNTS_SECTION:
+        return replace(state, accounts=Accounts.decode(data))
+    if name == TTLS_SECTION:
+        return replace(state, ttls=Ttls.decode(data))
+    if name == CONTINUOUS_QUERIES_SECTION:
+        saved = read_all(read_continuous_query_step, name, data)
+        if isinstance(saved, RulesAdded):
+            return replace(state, continuous_queries=ContinuousQueries(saved.queries, saved.expired))
+    if name == QUERY_UPKEEP_SECTION:
+        return replace(state, continuous_queries=read_all(state.continuous_queries.with_upkeep, name, data))
+    if name == EXPIRY_PAUSES_SECTION:
+        return replace(state, continuous_queries=read_all(state.continuous_queries.with_pauses, name, data))
+    if name == PLACEMENT_SECTION and state.roster is not None:
+        table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
+        return replace(state, roster=replace(state.roster, table=table), placement=placement)
+    if name == ZONES_SECTION:
+        return replace(state, zones=read_all(Zones.read, name, data))
+    if name == TAG_KEYS_SECTION:
+        return replace(state, tag_keys=TagKeys.decode(data))
+    if name == PRECISION_SECTION and state.bootstrap is not None:
+        return replace(state, bootstrap=replace(state.bootstrap, precision=read_all(read_precision, name, data)))
+    if name == BACKUPS_SECTION:
+        return replace(state, backups=read_all(Backups.read, name, data))
+    if name == GENERATIONS_SECTION:
+        return replace(state, generations=read_all(Generations.read, name, data))
+    if name == TIME_BASE_SECTION:
+        return replace(state, time_base=read_all(TimeBase.read, name, data))
+    if name == JOBS_SECTION:
+        return replace(state, jobs=read_all(Jobs.read, name, data))
+    if name == PIPES_SECTION:
+        return replace(state, pipes=read_all(Pipes.read, name, data))
+    if name == PIPE_NOTES_SECTION:
+        return replace(state, pipes=read_all(state.pipes.with_notes, name, data))
+    if name == LOST_FILES_SECTION:
+        return replace(state, pipes=read_all(state.pipes.with_known_losses, name, data))
+    if name == UNKNOWN_DATABASES_SECTION:
+        return replace(state, unknown_databases=read_all(UnknownDatabases.read, name, data))
+    if name == MOVED_BUCKETS_SECTION:
+        return replace(state, moved_buckets=frozenset(read_all(read_slots, name, data)))
+    if name == FORMAT_SECTION:
+        number = read_all(PayloadReader.i32, name, data)
+        if not FORMAT_2 < number <= NEWEST_FORMAT:
+            raise UnknownVersion(f"a meta snapshot of format {number}")
+        return replace(state, format=number)
+    raise UnknownVersion(f"a meta snapshot with the section {name[:40]!r}")
+
+
+def _only(values: Iterable[T]) -> T | None:
+    items = list(values)
+    if len(items) > 1:
+        raise MalformedInput(f"{len(items)} values where there is at most one")
+    return items[0] if items else None

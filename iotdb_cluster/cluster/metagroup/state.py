@@ -1,0 +1,646 @@
+"""The state machine of the meta group: an immutable value, and `apply`, which returns the next one.
+
+The state depends on the log alone, so all nodes have the same state at the same index. If an entry can't be applied,
+every node gets the same error as its outcome.
+"""
+
+from bisect import bisect_left
+from dataclasses import dataclass, field, replace
+from functools import cached_property, reduce
+from hashlib import blake2b
+
+from iotdb_cluster.cluster.metagroup.accounts import AccountChange, Accounts
+from iotdb_cluster.cluster.metagroup.backups import (
+    AccountsRestored,
+    BackupMade,
+    Backups,
+    BackupStep,
+    Restore,
+    RestoreBegun,
+    RestoreDone,
+    RestoreUnfinished,
+)
+from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries, PlanOutdated
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
+    ContinuousQueryAdded,
+    ContinuousQueryAdvanced,
+    ContinuousQueryDropped,
+    ContinuousQueryStep,
+    ContinuousQueryTakenOver,
+    ExpiryAllowed,
+    LossesCleared,
+    PointsChanged,
+    RulesAdded,
+)
+from iotdb_cluster.cluster.metagroup.entries import (
+    DatabasePlan,
+    FormatChange,
+    GroupMembers,
+    MetaChange,
+    NewMembership,
+    NewTagKeys,
+    NodeChange,
+    NodeRemoval,
+    NodeStart,
+    ReplicaCount,
+    SlotStep,
+    decode_change,
+)
+from iotdb_cluster.cluster.metagroup.generations import Dropped, Generations, Purged
+from iotdb_cluster.cluster.metagroup.jobs import JobDropped, JobReported, Jobs, JobStep
+from iotdb_cluster.cluster.metagroup.moves import after_intent, after_progress
+from iotdb_cluster.cluster.metagroup.pipe_steps import PipeAccepted, PipeOpened, PipeStep, feature_of_step
+from iotdb_cluster.cluster.metagroup.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
+from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownDatabases, UnknownFound, unknown_database_text
+from iotdb_cluster.cluster.metagroup.zones import NodeAddition, NodeZone, Zones
+from iotdb_cluster.errors import (
+    ChangeRunning,
+    MalformedInput,
+    MetadataRefused,
+    PathExists,
+    PathIllegal,
+    RequestError,
+    UnreadableEntry,
+    Unsupported,
+)
+from iotdb_cluster.protocol.payloads.moves import Intent, MetaStep, Progress
+from iotdb_cluster.protocol.payloads.reader import blob
+from iotdb_cluster.storage.partition.moves import MoveBook
+from iotdb_cluster.storage.partition.placement import Placement
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.slots import SLOT_COUNT, SlotMap
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types.buckets import AUTO_GROUPS, BucketSplit
+from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.formats import FIRST_RELEASES, FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
+from iotdb_cluster.types.generations import OLD_GENERATION, DatabaseChanged, Generation, Named, PurgeUnfinished, named
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node, NodeId, Slot, Start
+from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.pipes import PIPE_JOB
+from iotdb_cluster.types.plans import DeleteStorageGroupPlan, Plan, SetStorageGroupPlan, SetTtlPlan
+from iotdb_cluster.types.precision import Precision
+
+Outcome = RequestError | None
+"""None if the entry was applied, else the error that every replica reports."""
+
+
+@dataclass(frozen=True)
+class MetaState:
+    """Everything that the meta log says up to `applied`.
+
+    `bootstrap` and `roster` are None until the cluster is bootstrapped. `roster` has the nodes and groups, `databases`
+    are sorted. `starts` has the last known start of each node.
+    """
+
+    bootstrap: Bootstrap | None = None
+    roster: Roster | None = None
+    databases: tuple[str, ...] = ()
+    starts: tuple[tuple[NodeId, Start], ...] = ()
+    moves: MoveBook = field(default_factory=MoveBook)
+    placement: Placement = field(default_factory=Placement)
+    accounts: Accounts = field(default_factory=Accounts)
+    ttls: Ttls = field(default_factory=Ttls)
+    continuous_queries: ContinuousQueries = field(default_factory=ContinuousQueries)
+    tag_keys: TagKeys = field(default_factory=TagKeys)
+    backups: Backups = field(default_factory=Backups)
+    generations: Generations = field(default_factory=Generations)
+    unknown_databases: UnknownDatabases = field(default_factory=UnknownDatabases)
+    moved_buckets: frozenset[Slot] = frozenset()
+    """The buckets that have changed their group since their database was spread. No group may adopt them as empty."""
+    jobs: Jobs = field(default_factory=Jobs)
+    pipes: Pipes = field(default_factory=Pipes)
+    zones: Zones = field(default_factory=Zones)
+    time_base: TimeBase | None = None
+    format: int = FORMAT_2
+    """All nodes can read it. Files, entries and calls of a later format must not be used yet."""
+    applied: LogIndex = 0
+
+    @property
+    def is_bootstrapped(self) -> bool:
+        """False while the node is blind: it knows no cluster."""
+        return self.bootstrap is not None
+
+    @property
+    def is_being_set_up(self) -> bool:
+        """True after the bootstrap, until the first password is logged. The cluster serves no clients meanwhile.
+
+        Its leader raises the format first. A cluster that was upgraded from format 1 has no logged password, either.
+        But it may be led by an added node, which never enters one. Such a cluster must not wait.
+        """
+        if self.accounts.main_secret or self.roster is None:
+            return False
+        return self.roster.membership.voters <= self.first_nodes
+
+    @property
+    def first_nodes(self) -> frozenset[NodeId]:
+        """The nodes that have bootstrapped the cluster. Only they may enter its first password."""
+        return frozenset() if self.bootstrap is None else self.bootstrap.table.identifiers
+
+    @property
+    def cluster_id(self) -> bytes:
+        """16 random bytes; empty before the bootstrap."""
+        return self.bootstrap.cluster_id if self.bootstrap else b""
+
+    @property
+    def precision(self) -> Precision:
+        """The unit of all times of points."""
+        return self.bootstrap.precision if self.bootstrap else Precision.MS
+
+    @property
+    def table(self) -> PartitionTable | None:
+        return None if self.roster is None else self.roster.table
+
+    @property
+    def slot_map(self) -> SlotMap:
+        return SlotMap() if self.roster is None else self.roster.table.slot_map
+
+    @cached_property
+    def splits(self) -> dict[GroupId, dict[str, BucketSplit]]:
+        """How each data group must divide its files for the planned moves."""
+        return self.placement.splits(self.table, self.moves) if self.table and self.placement.limits else {}
+
+    @property
+    def tombstones(self) -> frozenset[NodeId]:
+        """The identifiers of removed nodes, which are never used again."""
+        return frozenset() if self.roster is None else self.roster.tombstones
+
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """All nodes of the cluster by identifier, including those that are still joining."""
+        return () if self.roster is None else self.roster.nodes
+
+    def node(self, identifier: NodeId) -> Node | None:
+        return None if self.roster is None else self.roster.node(identifier)
+
+    def members_of(self, header: NodeId) -> tuple[Node, ...]:
+        """The nodes of a data group, in the order in which to ask them: header, other members, future members.
+
+        The header comes first because it usually leads.
+        """
+        record = None if self.roster is None else self.roster.group(header)
+        if self.roster is None or record is None:
+            return ()
+        coming = (self.roster.wanted_members(header) or frozenset()) - record.members
+        asked = (*sorted(record.members, key=lambda member: (member != header, member)), *sorted(coming))
+        return tuple(node for node in map(self.roster.node, asked) if node is not None)
+
+    def start_of(self, identifier: NodeId) -> Start | None:
+        return dict(self.starts).get(identifier)
+
+    def database_of(self, path: str) -> str | None:
+        """The database that contains `path`: a series, a device, or a database."""
+        databases = self.databases
+        while path:
+            position = bisect_left(databases, path)
+            if position < len(databases) and databases[position] == path:
+                return path
+            path = path.rpartition(".")[0]
+        return None
+
+    def claimed_database_of(self, path: str) -> str | None:
+        """Like `database_of`, but it also finds a database that is being restored."""
+        restore = self.backups.unfinished_near(path) if self.backups.restores else None
+        return restore.path if restore is not None and is_prefix(restore.path, path) else self.database_of(path)
+
+    def generation_of(self, database: str) -> Generation | None:
+        """The generation of a database, also while it is being restored. None if there is none at this very path."""
+        generation = self.generations.living.get(database)
+        if generation is None and self.claimed_database_of(database) == database:
+            return OLD_GENERATION
+        return generation
+
+    def is_unknown(self, held: Dropped) -> bool:
+        """True if this state has a database neither as living, nor as being purged, nor as unknown already."""
+        is_recorded = held in self.generations.purges or held in self.unknown_databases.found
+        return not is_recorded and self.generation_of(held.database) != held.generation
+
+    def named_generation(self, path: str) -> Named:
+        """The generation that a plan must name to take effect in the database that contains a path."""
+        return named([self.generations.living.get(self.claimed_database_of(path) or "")])
+
+    def databases_below(self, path: str) -> tuple[str, ...]:
+        prefix = path + "."
+        first = bisect_left(self.databases, prefix)
+        last = first
+        while last < len(self.databases) and self.databases[last].startswith(prefix):
+            last += 1
+        return self.databases[first:last]
+
+    def is_read(self, database: str) -> bool:
+        """True if the expiry of a database must wait for a continuous query or a pipe."""
+        return bool(self.continuous_queries.readers_of(database) or self.pipes.readers_of(database))
+
+    def is_watched(self, database: str) -> bool:
+        """True if a continuous query or a pipe needs the changed times of a database."""
+        is_of_query = any(query.watches(database) for query in self.continuous_queries.queries)
+        return is_of_query or bool(self.pipes.readers_of(database))
+
+    def group_of_bucket(self, database: str, bucket: int) -> GroupId:
+        """The group of some devices of a database, whether it is spread or not."""
+        assert self.table is not None, "only a bootstrapped cluster has databases"
+        slots = self.slot_map.slots_of(database)
+        return GroupId(self.table.header_of(slots[bucket % len(slots)]))
+
+    # -- applying ----------------------------------------------------------------------------------------------------
+
+    def apply(self, entry: Entry) -> "tuple[MetaState, Outcome]":
+        """The state after `entry`, and its outcome. An entry that can't be applied changes `applied` only.
+
+        Raises `UnreadableEntry` or `ReleaseTooOld` if this node cannot know what the entry does.
+        """
+        try:
+            change = decode_change(entry.kind, entry.body)
+        except MalformedInput as error:
+            raise UnreadableEntry(entry.index, entry.kind, error) from error
+        outcome: Outcome = None
+        state = self
+        try:
+            state = self if change is None else self._after(change, entry.index)
+        except RequestError as error:
+            outcome = error
+        if self.roster and state.roster and self.roster.staying != state.roster.staying:
+            state = replace(state, placement=state.placement.after_ring_change())
+        if state.roster is not None and state.roster is not self.roster:
+            state = replace(state, zones=state.zones.limited_to(state.roster))
+        return replace(state, applied=entry.index), outcome
+
+    def _after(self, change: MetaChange, index: LogIndex) -> "MetaState":
+        if isinstance(change, NewMembership):
+            return self._after_membership(change, index)
+        roster = self.roster
+        if roster is None:
+            raise MetadataRefused("this entry came before the bootstrap of the cluster")
+        if isinstance(change, NodeChange):
+            return self._after_node_change(change, roster, index)
+        if isinstance(change, SlotStep):
+            return self._after_slot_step(change, roster, index)
+        if isinstance(change, BackupStep):
+            return self._after_backup_step(change, index)
+        if isinstance(change, JobStep):
+            return self._after_job_step(change)
+        if isinstance(change, ContinuousQueryStep):
+            return self._after_query_step(change)
+        if isinstance(change, PipeStep):
+            return self._after_pipe_step(change)
+        match change:
+            case AccountChange():
+                return replace(self, accounts=self.accounts.after(change))
+            case NewTagKeys(keys):
+                return replace(self, tag_keys=self.tag_keys.after(keys))
+            case FormatChange():
+                return self._after_format(change)
+            case Purged():
+                return replace(self, generations=self.generations.after_report(change, roster.table))
+            case UnknownFound(number, databases):
+                self.require(Feature.UNKNOWN_DATABASES)
+                report = UnknownFound(number, tuple(filter(self.is_unknown, databases)))
+                return replace(self, unknown_databases=self.unknown_databases.after_report(report))
+            case TimeBase():
+                self.require(Feature.GUARDED_TIME)
+                change.check_follows(self.time_base)
+                return replace(self, time_base=change)
+            case DatabasePlan(plan, generations):
+                return self._after_plan(plan, generations, index)
+
+    def _after_node_change(self, change: NodeChange, roster: Roster, index: LogIndex) -> "MetaState":
+        match change:
+            case NodeStart():
+                return self._after_start(*change)
+            case NodeAddition():
+                return self._after_addition(change, roster)
+            case NodeZone():
+                self.require(Feature.ZONES)
+                return replace(self, zones=self.zones.after_zone(change, roster))
+            case NodeRemoval(node, is_urgent):
+                return replace(self, roster=roster.after_removing(node, is_urgent=is_urgent, moving=self._moving))
+            case ReplicaCount(count):
+                may_relieve = supports(self.format, Feature.FEWER_REPLICAS_IN_REMOVALS)
+                roster = roster.after_replicas(count, index, moving=self._moving, may_relieve=may_relieve)
+                return replace(self, roster=roster)
+            case GroupMembers():
+                return replace(self, roster=roster.after_report(*change))
+
+    def _after_slot_step(self, change: SlotStep, roster: Roster, index: LogIndex) -> "MetaState":
+        match change:
+            case Intent():
+                return replace(self, moves=after_intent(change, roster, self.moves, self.placement))
+            case Progress():
+                return self._after_progress(change, roster, index)
+            case Spread():
+                return self._after_spread(change, roster, index)
+            case SizeReport(sizes):
+                known = {path: each for path, each in sizes.items() if self.database_of(path) == path}
+                return replace(self, placement=self.placement.after_sizes(roster.table, known))
+            case PlacementPlan(number, wanted):
+                if not all(0 <= slot < len(roster.table.owners) and wanted[slot] in roster.staying for slot in wanted):
+                    raise MetadataRefused("the plan names a slot that does not exist, or a node that does not stay")
+                return replace(self, placement=self.placement.after_plan(number, wanted))
+
+    def _after_backup_step(self, change: BackupStep, index: LogIndex) -> "MetaState":
+        match change:
+            case BackupMade(time_ms):
+                return replace(self, backups=replace(self.backups, last_made_ms=time_ms))
+            case RestoreBegun():
+                return self._after_restore_begun(change, index)
+            case RestoreDone():
+                return self._after_restore_done(change)
+            case AccountsRestored(accounts):
+                return replace(self, accounts=self.accounts.with_missing(accounts))
+
+    def _after_job_step(self, change: JobStep) -> "MetaState":
+        match change:
+            case JobReported(user, identity):
+                self.require(Feature.JOBS)
+                if identity and not self.accounts.has_user(user, identity):
+                    raise MetadataRefused(f"the user {user} was dropped")
+                if change.status.kind == PIPE_JOB and not self.pipes.has(change.status.name):
+                    raise MetadataRefused(f"there is no pipe {change.status.name}")
+                return replace(self, jobs=self.jobs.after_report(change))
+            case JobDropped(key):
+                return replace(self, jobs=self.jobs.without(key))
+
+    def _after_query_step(self, change: ContinuousQueryStep) -> "MetaState":
+        match change:
+            case RulesAdded():
+                ttls = self.ttls.with_missing(change.ttls)
+                return replace(self, ttls=ttls, continuous_queries=self.continuous_queries.after(change))
+            case PointsChanged():
+                notes_late = supports(self.format, Feature.QUERY_UPKEEP)
+                after = self.continuous_queries.after_changes(change, notes_late=notes_late)
+                return replace(self, continuous_queries=after, pipes=self.pipes.after_changes(change))
+            case ContinuousQueryDropped():
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
+            case ContinuousQueryAdvanced():
+                if change.notes is not None:
+                    self.require(Feature.QUERY_UPKEEP)
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
+            case ContinuousQueryAdded() | ContinuousQueryTakenOver() | LossesCleared():
+                self.require(Feature.QUERY_UPKEEP)
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
+            case ExpiryAllowed():
+                return self._after_expiry(change)
+
+    def _after_expiry(self, change: ExpiryAllowed) -> "MetaState":
+        self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)
+        if change.basis != self.expiry_basis(change.expiry.database):
+            raise PlanOutdated("a TTL, a database or a continuous query has changed: plan the expiry again")
+        # The first entry for a database only records what its time to live has deleted before.
+        guard = self.continuous_queries.guard_of(change.expiry.database)
+        pipes = self.pipes if guard is None else self.pipes.after_expiry(change, guard.allowed)
+        return replace(self, continuous_queries=self.continuous_queries.after(change), pipes=pipes)
+
+    def _after_pipe_step(self, step: PipeStep) -> "MetaState":
+        self.require(feature_of_step(step))
+        if isinstance(step, PipeOpened | PipeAccepted):
+            database = step.options.database if isinstance(step, PipeOpened) else step.pipe.target.path
+            if database not in self.databases:
+                raise ChangeRunning(f"the database {database} was dropped meanwhile")
+        return self._with_pipes(self.pipes.after(step, keeps_notes=supports(self.format, Feature.PIPE_NOTES)))
+
+    def _with_pipes(self, pipes: Pipes) -> "MetaState":
+        """A pipe that is gone takes the jobs of its senders with it. Otherwise these would be missed for ever."""
+        if len(pipes) >= len(self.pipes):
+            return replace(self, pipes=pipes)
+        gone = [job.key for job in self.jobs.jobs if job.key.kind == PIPE_JOB and not pipes.has(job.key.name)]
+        return replace(self, pipes=pipes, jobs=reduce(Jobs.without, gone, self.jobs))
+
+    def _after_addition(self, change: NodeAddition, roster: Roster) -> "MetaState":
+        node, arrival = change
+        after = roster.after_adding(node)
+        if arrival is None:
+            return replace(self, roster=after)
+        self.require(Feature.ZONES)
+        return replace(self, roster=after, zones=self.zones.after_arrival(node.identifier, arrival, roster, after))
+
+    def _after_progress(self, progress: Progress, roster: Roster, index: LogIndex) -> "MetaState":
+        self._check_progress(progress)
+        after, moves, placement = after_progress(progress, roster, self.moves, self.placement, index)
+        record, moved = self.moves.record(progress.move), self.moved_buckets
+        if record and after.table is not roster.table and supports(self.format, Feature.MOVED_BUCKETS):
+            moved = moved.union(slot for slot in record.move.slots if slot >= SLOT_COUNT)
+        return replace(self, roster=after, moves=moves, placement=placement, moved_buckets=moved)
+
+    def _check_progress(self, progress: Progress) -> None:
+        """Raise `ChangeRunning` if a move must wait for a purge. Its target repeats the report."""
+        record = self.moves.record(progress.move)
+        if progress.step is MetaStep.COPIED and record and self.generations.holds_up(record.move, self.slot_map):
+            raise ChangeRunning(f"move {progress.move} waits until a dropped database is deleted")
+
+    def _after_spread(self, step: Spread, roster: Roster, index: LogIndex) -> "MetaState":
+        if step.limit == AUTO_GROUPS:
+            self.require(Feature.AUTO_GROUPS)
+        exists = self.claimed_database_of(step.database) == step.database
+        if step.is_for_new and (refusal := self.purge_error(step.database)):
+            # Fail like the creation itself, so that the caller repeats both after the purge.
+            raise refusal
+        if step.is_for_new and (exists or self.database_error(step.database)):
+            return self
+        if not (step.is_for_new or exists):
+            raise MetadataRefused(f"{step.database} is not a database")
+        table, placement = after_spread(step, roster, self.placement, self.moves)
+        return replace(self, roster=replace(roster, table=table.at(index)), placement=placement)
+
+    def _after_restore_begun(self, step: RestoreBegun, index: LogIndex) -> "MetaState":
+        restore = Restore(*step, is_done=False)
+        if step.path in self.databases:
+            raise PathExists(f"the database {step.path} exists")
+        known = self.backups.restore_of(step.path)
+        refusal = None if known and known.origin == restore.origin else self.database_error(step.path)
+        if refusal is not None:
+            raise refusal
+        return replace(self._with_generation(step.path, index), backups=self.backups.with_restore(step.path, restore))
+
+    def _after_restore_done(self, step: RestoreDone) -> "MetaState":
+        """The database becomes visible, with its time to live and its tag keys."""
+        restore = self.backups.restore_of(step.path)
+        if restore is None or restore.source != step.source:
+            raise MetadataRefused(f"{step.path} was dropped while it was restored, or another restore has taken over")
+        if restore.is_done:
+            return self
+        return replace(
+            self,
+            databases=tuple(sorted({*self.databases, step.path})),
+            ttls=self.ttls.with_rule(step.path, step.ttl_ms),
+            tag_keys=reduce(TagKeys.after, step.tag_keys.entries, self.tag_keys.without(step.path)),
+            backups=self.backups.with_restore(step.path, restore._replace(is_done=True)),
+        )
+
+    def _after_format(self, change: FormatChange) -> "MetaState":
+        """Raise the format, unless a node was added after the leader had asked all nodes."""
+        unasked = [node for node in self.nodes if node.identifier not in change.readers]
+        if unasked:
+            raise MetadataRefused(f"{unasked[0]} may not read format {change.format}")
+        if change.format > NEWEST_FORMAT:
+            raise release_too_old(f"the cluster has format {change.format}", change.release)
+        return replace(self, format=max(self.format, change.format))
+
+    @property
+    def _moving(self) -> str | None:
+        """The first slot move that is not over, in words."""
+        return f"move {self.moves.records[0].move.number} of slots is not over" if self.moves.records else None
+
+    def _after_membership(self, change: NewMembership, index: LogIndex) -> "MetaState":
+        membership, bootstrap = change
+        if self.roster is not None:
+            roster = self.roster.after_membership(membership, index)
+            starts = tuple(pair for pair in self.starts if pair[0] not in roster.tombstones)
+            return replace(self, roster=roster, starts=starts)
+        if bootstrap is None:
+            raise MalformedInput("the first membership does not bootstrap the cluster")
+        table = bootstrap.table.at(index)
+        if membership != Membership(table.identifiers):
+            raise MalformedInput("the bootstrap entry's voters are not the nodes of its table")
+        bootstrap = replace(bootstrap, table=table)
+        return replace(self, bootstrap=bootstrap, roster=Roster.bootstrapped(table))
+
+    def _after_plan(self, plan: Plan, generations: Named, index: LogIndex) -> "MetaState":
+        match plan:
+            case SetStorageGroupPlan(path):
+                refusal = self.database_error(path)
+                if refusal is not None:
+                    raise refusal
+                paths = tuple(sorted({*self.databases, path}))
+                return replace(self._with_generation(path, index), databases=paths)
+            case DeleteStorageGroupPlan(path):
+                return self._after_drop(Dropped(path, max(generations, default=OLD_GENERATION)))
+            case SetTtlPlan(path, ttl_ms):
+                if generations != self.named_generation(path):
+                    raise DatabaseChanged(f"the database of {path} was dropped or created meanwhile: set the TTL again")
+                after = self.with_ttl(path, ttl_ms)
+                if after.ttls == self.ttls:
+                    return after
+                return replace(after, continuous_queries=self.continuous_queries.with_new_ttl(path))
+            case _:
+                raise Unsupported(f"the meta group has no use for a plan of type {type(plan).__name__}")
+
+    def _with_generation(self, database: str, index: LogIndex) -> "MetaState":
+        """Give a database that this entry creates its generation. One that exists keeps its own."""
+        if not supports(self.format, Feature.DATABASE_GENERATIONS) or self.generation_of(database) is not None:
+            return self
+        generation, unknown = self.unknown_databases.next_generation(index)
+        return replace(
+            self,
+            generations=self.generations.after_creation(database, generation),
+            unknown_databases=unknown,
+            continuous_queries=self.continuous_queries.with_new_database(database),
+        )
+
+    def _after_drop(self, dropped: Dropped) -> "MetaState":
+        """The DROP of format 4 names no generation. So it cannot end a database of format 5, however late it comes."""
+        if dropped in self.generations.purges:
+            return self
+        if dropped in self.unknown_databases.found:
+            unknown = self.unknown_databases.without(dropped)
+            return replace(self, unknown_databases=unknown, generations=self.generations.with_purge(dropped))
+        if self.generation_of(dropped.database) != dropped.generation:
+            raise MetadataRefused(f"{dropped.database} is not a database")
+        state = self.without_database(dropped.database)
+        if not supports(self.format, Feature.DATABASE_GENERATIONS):
+            return state
+        return replace(state, generations=state.generations.with_purge(dropped))
+
+    def without_database(self, path: str) -> "MetaState":
+        """Remove a database or an unfinished restore, with all that belongs to it."""
+        return replace(
+            self._with_pipes(self.pipes.without(path, keeps_notes=supports(self.format, Feature.PIPE_NOTES))),
+            databases=tuple(each for each in self.databases if each != path),
+            generations=self.generations.without(path),
+            ttls=self.ttls.without(path),
+            backups=self.backups.with_restore(path, None),
+            continuous_queries=self.continuous_queries.without(path),
+            placement=self.placement.without(path),
+            tag_keys=self.tag_keys.without(path),
+        )
+
+    def with_ttl(self, path: str, ttl_ms: int | None) -> "MetaState":
+        """Set or remove the time to live of a database, of a device in one, or of a pattern that ends in `**`."""
+        if path in self.databases:
+            return replace(self, ttls=self.ttls.with_database_rule(path, ttl_ms))
+        if not supports(self.format, Feature.DEVICE_TTLS):
+            raise MetadataRefused(f"{path} is not a database")
+        if not path.endswith(BELOW) and self.database_of(path) is None:
+            raise MetadataRefused(f"{path} is not a database, and not in one. For all below it, use {path}{BELOW}")
+        return replace(self, ttls=self.ttls.with_rule(path, ttl_ms))
+
+    @cached_property
+    def ttl_rules(self) -> dict[str, int]:
+        """The times to live by device or pattern. A database is among both."""
+        return self.ttls.by_rule(self.databases)
+
+    @property
+    def expiry_delay_ns(self) -> int:
+        """How far expiry was behind the clock at the last record. That is exact enough only for reports."""
+        return 0 if self.time_base is None else max(0, self.time_base.ahead_ms) * 1_000_000
+
+    def expiry_basis(self, database: str) -> bytes:
+        """A digest of the rules that the expiry of a database follows. It changes if one of them does."""
+        parts = (
+            self.continuous_queries.digest,
+            self.ttls.encode(),
+            str(self.generation_of(database)).encode(),
+            *(pipe.name.encode() for pipe in self.pipes.readers_of(database)),
+        )
+        return blake2b(b"".join(map(blob, parts)), digest_size=16).digest()
+
+    def require(self, feature: Feature) -> None:
+        """Raises `Unsupported` while the format of the cluster lacks this feature."""
+        if not supports(self.format, feature):
+            release = FIRST_RELEASES[feature.first_format]
+            raise Unsupported(
+                f"{feature.description} need release {release} on all nodes: "
+                "finish the upgrade ('iotdb-cluster status')"
+            )
+
+    def database_error(self, path: str) -> RequestError | None:
+        """The error if `path` can't become a database. None if it can, or if it is one already."""
+        nodes = path.split(".")
+        if nodes[0] != "root" or len(nodes) < 2 or not all(nodes) or "*" in nodes:
+            return PathIllegal(f"a database is a path below root without wildcards, not {path!r}")
+        restore = self.backups.unfinished_near(path)
+        if restore is not None:
+            return RestoreUnfinished(
+                f"the database {restore.path} is being restored. Wait for that restore, repeat it if it was "
+                f"interrupted, or give it up with DROP DATABASE {restore.path}"
+            )
+        above = self.database_of(path)
+        if above is not None and above != path:
+            return MetadataRefused(f"{path} lies in the database {above}")
+        below = self.databases_below(path)
+        if below:
+            return PathExists(f"{path} lies above the database {below[0]}")
+        if above is None and (unknown := self.unknown_databases.near(path)):
+            return MetadataRefused(unknown_database_text(unknown.database))
+        return self.purge_error(path)
+
+    def purge_error(self, path: str) -> PurgeUnfinished | None:
+        """The error if a new database at `path` must wait for a purge, which ends by itself."""
+        dropped = self.generations.purge_near(path)
+        return None if dropped is None else PurgeUnfinished(self.unfinished_purge(dropped))
+
+    def unfinished_purge(self, dropped: Dropped) -> str:
+        """What a recorded purge waits for, in words."""
+        assert self.table is not None, "only a bootstrapped cluster has databases"
+        groups = ", ".join(f"data group {group}" for group in self.generations.awaited_groups(dropped, self.table))
+        return (
+            f"{dropped.database} is dropped, but not yet deleted in {groups}. That continues by itself, and the name "
+            "is free afterwards. If it takes long, run 'iotdb-cluster status'"
+        )
+
+    def _after_start(self, identifier: NodeId, start: Start) -> "MetaState":
+        starts = dict(self.starts)
+        if self.node(identifier) is None:
+            raise MetadataRefused(f"node {identifier} is not in the cluster")
+        last = starts.get(identifier)
+        if last is not None and last != start and start.count <= last.count:
+            raise MetadataRefused(
+                f"start {start.count} of node {identifier} comes behind its start {last.count}: an old copy of its disk"
+            )
+        starts[identifier] = start
+        return replace(self, starts=tuple(sorted(starts.items())))

@@ -1,0 +1,176 @@
+"""The time that expiry trusts, and the jumps that it ignores (docs/internals/retention.md, "Guarded time").
+
+A cluster cannot tell a clock that is wrong at its start from a time without power. So both count as a jump.
+"""
+
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from iotdb_cluster.errors import ChangeRunning, MalformedInput
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.precision import FIRST_SET_TIME_S
+
+DAY_MS = 86_400_000
+
+RECORD_INTERVAL_MS = 60_000
+"""The meta leader records the base so often. A power cut loses at most so much running time."""
+TOLERANCE_MS = 2 * RECORD_INTERVAL_MS
+"""A shorter step is no jump. It covers drift, a quick restart, and the running time that was not recorded."""
+IGNORED_FOR_MS = DAY_MS
+"""Expiry ignores a jump for so much running time."""
+CATCH_UP_RATE = 10
+"""After that, a jump shrinks by so many hours in each hour of running time.
+
+Each jump shrinks by itself. So a station keeps up even if it is off for far longer than it runs.
+"""
+JUMPS_MAX_COUNT = 256
+
+USUAL_STEP_MS = DAY_MS
+"""A night in standby, or a corrected time zone, moves the clock by less."""
+USUAL_SHUTDOWN_MS = 7 * DAY_MS
+"""A machine that is off for nights and long weekends is off for less."""
+
+
+class Jump(NamedTuple):
+    """The clock has advanced by more than the running time."""
+
+    length_ms: int
+    """The part that expiry has not caught up with."""
+    age_ms: int = 0
+    """The running time since the jump."""
+    is_at_start: bool = False
+
+    @property
+    def ignored_for_ms(self) -> int:
+        """The running time until expiry begins to catch up."""
+        return max(0, IGNORED_FOR_MS - self.age_ms)
+
+    @property
+    def is_unusual(self) -> bool:
+        """True if somebody should look at the clock. Expiry treats all jumps alike."""
+        return self.length_ms > (USUAL_SHUTDOWN_MS if self.is_at_start else USUAL_STEP_MS)
+
+    def after(self, running_ms: int) -> "Jump":
+        caught_up_ms = CATCH_UP_RATE * max(0, running_ms - self.ignored_for_ms)
+        return self._replace(length_ms=self.length_ms - caught_up_ms, age_ms=self.age_ms + running_ms)
+
+
+@dataclass(frozen=True, slots=True)
+class TimeBase:
+    """A reading of the agreed time, and how much of it is trusted. It is also the body of a TIME_BASE entry.
+
+    Unless the clock is behind, `trusted_ms` and the lengths of the jumps add up to `clock_ms`.
+    """
+
+    clock_ms: int
+    trusted_ms: int
+    """Only ACCEPT CLOCK lowers it. Otherwise the return of a clock from 1970 would be a jump of decades."""
+    jumps: tuple[Jump, ...] = ()
+    """The oldest comes first."""
+    number: int = 0
+    """It counts the records in the meta log, so that a late or repeated entry has no effect."""
+
+    @classmethod
+    def trusting(cls, clock_ms: int) -> "TimeBase":
+        return cls(clock_ms, clock_ms)
+
+    @property
+    def guarded_ms(self) -> int:
+        """The time of expiry. It is never ahead of the clock, so a wrong base cannot refuse current writes."""
+        return min(self.clock_ms, self.trusted_ms)
+
+    @property
+    def ahead_ms(self) -> int:
+        """How far the clock is ahead of the trusted time. It is negative if the clock is behind."""
+        return self.clock_ms - self.trusted_ms
+
+    @property
+    def was_never_set(self) -> bool:
+        """True if the cluster has only trusted a clock that began in a year such as 1970."""
+        return self.trusted_ms < FIRST_SET_TIME_S * 1_000
+
+    @property
+    def is_far_behind(self) -> bool:
+        return self.ahead_ms < -USUAL_STEP_MS
+
+    @property
+    def unusual_jumps(self) -> list[Jump]:
+        return [jump for jump in self.jumps if jump.is_unusual] if self.ahead_ms > 0 else []
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """True if the clock is far behind, or if an unusual jump has not lasted a day yet."""
+        return self.is_far_behind or any(jump.ignored_for_ms for jump in self.unusual_jumps)
+
+    def after(self, running_ms: int, clock_ms: int, *, is_at_start: bool = False) -> "TimeBase":
+        """The base for a new reading of the clock, after so much more running time."""
+        if clock_ms < self.trusted_ms - TOLERANCE_MS:
+            # The jumps stay. Otherwise a board that boots in 1970 each morning would never let one last a day.
+            return replace(self, clock_ms=clock_ms)
+        unexplained_ms = clock_ms - self.trusted_ms - running_ms
+        jumps: list[Jump] = []
+        for jump in self.jumps:
+            # A clock that was set back undoes the newest jumps.
+            lasting_ms = min(jump.length_ms, unexplained_ms)
+            unexplained_ms -= lasting_ms
+            jumps.append(jump._replace(length_ms=lasting_ms).after(running_ms))
+        jumps.append(Jump(unexplained_ms, is_at_start=is_at_start))
+        if self.was_never_set:
+            # To catch up with decades gradually would take years, in which no point with a right time would expire.
+            jumps = [jump for jump in jumps if jump.ignored_for_ms]
+        jumps = _bounded([jump for jump in jumps if jump.length_ms > TOLERANCE_MS])
+        trusted_ms = max(self.trusted_ms, clock_ms - sum(jump.length_ms for jump in jumps))
+        return TimeBase(clock_ms, trusted_ms, tuple(jumps), self.number)
+
+    def payload_after(self, stored: "TimeBase | None") -> Payload:
+        """The entry that puts this base in the place of the stored one."""
+        return Payload(EntryKind.TIME_BASE, replace(self, number=_number_after(stored)).encode())
+
+    def check_follows(self, stored: "TimeBase | None") -> None:
+        if self.number != _number_after(stored):
+            raise ChangeRunning("the cluster has recorded its time meanwhile, so nothing has changed: try again")
+
+    def encode(self) -> bytes:
+        return i64(self.clock_ms) + i64(self.trusted_ms) + each(self.jumps, _encode_jump) + i64(self.number)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "TimeBase":
+        base = cls(reader.i64(), reader.i64(), reader.each(lambda: _read_jump(reader), 17), reader.i64())
+        if len(base.jumps) > JUMPS_MAX_COUNT:
+            raise MalformedInput(f"a time base with {len(base.jumps)} jumps")
+        return base
+
+
+class KnownBase(NamedTuple):
+    """A base, and the monotonic time at which this node has learned of it. The time since then is running time."""
+
+    base: TimeBase
+    known_at_ms: int
+
+    def at(self, now_ms: int, clock_ms: int, *, is_at_start: bool = False) -> TimeBase:
+        return self.base.after(now_ms - self.known_at_ms, clock_ms, is_at_start=is_at_start)
+
+
+def _number_after(stored: TimeBase | None) -> int:
+    return 1 if stored is None else stored.number + 1
+
+
+def _bounded(jumps: list[Jump]) -> list[Jump]:
+    """If there is one too many, join the two shortest neighbours. Both then wait as long as the newer one."""
+    if len(jumps) <= JUMPS_MAX_COUNT:
+        return jumps
+    at = min(range(len(jumps) - 1), key=lambda at: jumps[at].length_ms + jumps[at + 1].length_ms)
+    older, newer = jumps[at : at + 2]
+    return [*jumps[:at], newer._replace(length_ms=older.length_ms + newer.length_ms), *jumps[at + 2 :]]
+
+
+def _encode_jump(jump: Jump) -> bytes:
+    return i64(jump.length_ms) + i64(jump.age_ms) + bytes((jump.is_at_start,))
+
+
+def _read_jump(reader: PayloadReader) -> Jump:
+    jump = Jump(reader.i64(), reader.i64(), reader.boolean())
+    if jump.length_ms <= 0 or jump.age_ms < 0:
+        raise MalformedInput(f"a jump of the clock with the length {jump.length_ms} and the age {jump.age_ms}")
+    return jump

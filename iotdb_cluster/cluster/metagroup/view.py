@@ -1,0 +1,107 @@
+"""The state of the cluster, as far as this node has applied the meta log."""
+
+from collections.abc import Sequence
+
+from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.time_base import KnownBase
+from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, PathExists, SlotMoving
+from iotdb_cluster.pending import ChangeSignal, pause
+from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId
+
+_BLIND = MetaState()
+
+
+class ClusterView:
+    """Thread-safe. `member` is None until the seed nodes have found each other."""
+
+    def __init__(self) -> None:
+        self.member: MetaGroupMember | None = None
+        self.news = ChangeSignal()
+        """Tells when `state` has changed."""
+        self.unstored_time_base: KnownBase | None = None
+        """It stands in for the base of the meta log during an upgrade."""
+
+    @property
+    def state(self) -> MetaState:
+        """The applied state of the meta group; an empty one while the node is blind."""
+        return _BLIND if self.member is None else self.member.state
+
+    @property
+    def time_base(self) -> KnownBase | None:
+        """The base of the guarded time."""
+        if self.member is None or self.member.state.time_base is None:
+            return self.unstored_time_base
+        return self.member.time_base
+
+    def ready_state(self) -> MetaState:
+        """The applied state; raises `NotReady` while the node is blind."""
+        state = self.state
+        if state.table is None:
+            raise NotReady("this node does not know the partition table yet; ask again, or ask another node")
+        return state
+
+    async def wait_until_set_up(self, clock: Clock, deadline: Deadline) -> None:
+        """Wait until a new cluster has its format and its first password. Raises `NotReady` on a timeout."""
+        while True:
+            news = self.news.upcoming()
+            if not self.state.is_being_set_up:
+                return
+            if deadline.has_passed(clock.now_ms()):
+                raise NotReady("this cluster is new, and needs a majority of its nodes to finish its start; ask again")
+            await pause(deadline, news)
+
+    def ready_table(self) -> PartitionTable:
+        table = self.ready_state().table
+        assert table is not None, "a ready state has a table"
+        return table
+
+    def group_of(self, device: str) -> GroupId | None:
+        """The data group of a device; None if no database contains it."""
+        database = self.ready_state().database_of(device)
+        return None if database is None else self.ready_table().region_of(database, device).group
+
+    def is_spread(self, path: str) -> bool:
+        """True if a path lies in a spread database."""
+        state = self.state
+        return state.slot_map.is_spread(state.database_of(path) or "")
+
+    def group_of_database(self, database: str) -> GroupId:
+        """The data group that owns the slot of a name. A spread database is not there."""
+        return GroupId(self.ready_table().header_of(slot_of(database)))
+
+    def members_of(self, group: GroupId) -> Sequence[Node]:
+        """The reported members of a group, then future members; raises `SlotMoving` if the group has ended."""
+        state = self.ready_state()
+        if group == META_GROUP:
+            return state.nodes
+        members = state.members_of(NodeId(group))
+        if not members:
+            raise SlotMoving(f"there is no data group of header {group} any more")
+        return members
+
+    def is_leaving(self, node: NodeId) -> bool:
+        state = self.state
+        return node in state.tombstones or (state.roster is not None and node in state.roster.leaving)
+
+    def check_free(self, path: str) -> None:
+        """Raise `PathExists` if a new series at `path` would collide with a database."""
+        state = self.ready_state()
+        if path == paths.ROOT or path in state.databases or state.databases_below(path):
+            raise PathExists(f"{path} is there already, as a database or above one")
+
+    async def catch_up(self, deadline: Deadline) -> None:
+        """Wait until `state` has everything that was acknowledged before this call; returns at once while blind.
+
+        Raises `NoLeader` on a timeout. It is a read, so it never has an effect.
+        """
+        if self.member is None:
+            return
+        try:
+            await self.member.catch_up(deadline)
+        except OutcomeUnknown as late:
+            raise NoLeader(f"this node did not catch up with the meta group in time: {late.message}") from late

@@ -1,0 +1,136 @@
+"""The zones of the nodes in the meta log (docs/internals/life-cycle.md, "Zones").
+
+They are in the log, because the zone of a dead node matters most.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused
+from iotdb_cluster.protocol.payloads.nodes import encode_node, read_node
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, pairs, text
+from iotdb_cluster.protocol.payloads.roster import encode_nodes, read_nodes
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.zones import Place
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.zones import zone_fault, zone_of
+
+
+class NodeZone(NamedTuple):
+    """The body of a NODE_ZONE entry: `i32 identifier | str name`. The name is the node's setting, and may be empty."""
+
+    identifier: NodeId
+    name: str
+
+    def payload(self) -> Payload:
+        return Payload(EntryKind.NODE_ZONE, self.encode())
+
+    def encode(self) -> bytes:
+        return i32(self.identifier) + text(self.name)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "NodeZone":
+        return cls(NodeId(reader.i32()), _read_name(reader))
+
+
+class Arrival(NamedTuple):
+    """What follows the node in an ADD_NODE entry from format 6 on: `str zone | nodes replaced | nodes known`."""
+
+    zone: str
+    replaced: frozenset[NodeId]
+    """The members that are to be removed after this node has joined."""
+    known: frozenset[NodeId]
+    """The nodes among which its place was judged. The entry has no effect if the cluster has others by then."""
+
+    def predecessor(self, roster: Roster) -> NodeId | None:
+        """The replaced node that has a place on the ring."""
+        return min(self.replaced & roster.table.identifiers, default=None)
+
+    def payload(self, node: Node) -> Payload:
+        body = encode_node(node) + text(self.zone) + encode_nodes(self.replaced) + encode_nodes(self.known)
+        return Payload(EntryKind.ADD_NODE, body)
+
+
+class NodeAddition(NamedTuple):
+    """The body of an ADD_NODE entry."""
+
+    node: Node
+    arrival: Arrival | None
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "NodeAddition":
+        node = read_node(reader)
+        return cls(node, Arrival(_read_name(reader), read_nodes(reader), read_nodes(reader)) if reader.left else None)
+
+
+def arrival_of(new: Introduction, roster: Roster) -> Arrival:
+    """A new node replaces the member that it names, and any member at its own address."""
+    address = new.node.meta_address
+    replaced = (node for node in roster.nodes if node.identifier == new.replaces or node.meta_address == address)
+    return Arrival(new.zone, frozenset(node.identifier for node in replaced), _identifiers(roster))
+
+
+@dataclass(frozen=True, slots=True)
+class Zones:
+    """Invariant: both mappings name only nodes of the roster."""
+
+    names: Mapping[NodeId, str] = field(default_factory=dict)
+    """The setting `zone` of the nodes that have one."""
+    successors: Mapping[NodeId, NodeId] = field(default_factory=dict)
+    """The members that are being replaced, each with its new node."""
+
+    def name_of(self, node: NodeId) -> str:
+        return self.names.get(node, "")
+
+    def planned_ring(self, roster: Roster, without: frozenset[NodeId] = frozenset()) -> list[Place]:
+        """The ring after all changes that have begun. So several nodes can join, or be replaced, at the same time."""
+        gone = roster.leaving | self.successors.keys() | without
+        staying = (node for node in roster.nodes if node.identifier not in gone)
+        return [Place(node.identifier, zone_of(self.name_of(node.identifier), node.ip)) for node in staying]
+
+    def after_zone(self, change: NodeZone, roster: Roster) -> "Zones":
+        if roster.node(change.identifier) is None:
+            raise MetadataRefused(f"node {change.identifier} is not in the cluster")
+        names = {**self.names, change.identifier: change.name}
+        return replace(self, names={node: name for node, name in names.items() if name})
+
+    def after_arrival(self, node: NodeId, arrival: Arrival, before: Roster, after: Roster) -> "Zones":
+        """Raises `ChangeRunning` if the place of the node must be judged again."""
+        if before.node(node) is not None:
+            return self
+        if arrival.known != _identifiers(before):
+            raise ChangeRunning("another node has joined or left meanwhile: ask again")
+        successors = {**self.successors, **dict.fromkeys(arrival.replaced, node)}
+        return replace(self, successors=successors).after_zone(NodeZone(node, arrival.zone), after)
+
+    def limited_to(self, roster: Roster) -> "Zones":
+        """Forget the removed nodes. A replacement is called off if its new node leaves."""
+        present = _identifiers(roster)
+        return Zones(
+            {node: name for node, name in self.names.items() if node in present},
+            {old: new for old, new in self.successors.items() if old in present and new in present - roster.leaving},
+        )
+
+    def encode(self) -> bytes:
+        """`(i32 identifier | str name)[] | (i32 old | i32 new)[]`."""
+        names = [NodeZone(*pair) for pair in sorted(self.names.items())]
+        return each(names, NodeZone.encode) + pairs(sorted(self.successors.items()))
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "Zones":
+        names = dict(reader.each(lambda: NodeZone.read(reader), 8))
+        return cls(names, {NodeId(old): NodeId(new) for old, new in reader.pairs()})
+
+
+def _identifiers(roster: Roster) -> frozenset[NodeId]:
+    return frozenset(node.identifier for node in roster.nodes)
+
+
+def _read_name(reader: PayloadReader) -> str:
+    name = reader.text()
+    if fault := zone_fault(name):
+        raise MalformedInput(f"{reader.what}: the zone {name[:70]!r} {fault}")
+    return name

@@ -1,0 +1,32 @@
+"""Membership changes as pure functions."""
+
+from iotdb_cluster.cluster.raft.effects import Refusal
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.membership import Membership
+
+
+def first_step(current: Membership, wanted: Membership, caught_up: frozenset[NodeId]) -> Membership | Refusal:
+    """The first membership to append on the way from `current` to `wanted`: `wanted` itself or a joint one.
+
+    `caught_up` are learners of `current` that may become voters. A joint change cannot turn a voter into a learner,
+    because a joint entry cannot list a node as both.
+    """
+    if current.is_joint:
+        return Refusal.CHANGE_PENDING
+    if wanted.is_joint:
+        return Refusal.NOT_ALLOWED
+    entering = wanted.voters - current.voters
+    if not entering <= current.learners:
+        return Refusal.NOT_ALLOWED
+    if not entering <= caught_up:
+        return Refusal.NOT_CAUGHT_UP
+    if len(entering) + len(current.voters - wanted.voters) <= 1:
+        return wanted
+    if wanted.learners & current.voters:
+        return Refusal.NOT_ALLOWED
+    return Membership(voters=wanted.voters, learners=wanted.learners, outgoing=current.voters)
+
+
+def last_step(joint: Membership) -> Membership:
+    """The uniform membership that ends a joint one."""
+    return Membership(voters=joint.voters, learners=joint.learners)

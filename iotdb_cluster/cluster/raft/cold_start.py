@@ -1,0 +1,90 @@
+"""The first election after a start waits for all nodes (docs/internals/consensus.md, "All nodes go back").
+
+Raft lets any majority elect a leader, because a majority has every committed entry. That is not so if all nodes were
+put back to copies from different moments: two old copies would outvote the newest one. No node can tell such a copy
+from a power cut. So after every start, a candidate waits until all nodes have shown that they have no longer log.
+
+The wait is limited, because a majority must be enough when a node is dead. It only delays a campaign, so it cannot
+break a rule of Raft.
+"""
+
+from collections.abc import Iterable
+
+from iotdb_cluster.cluster.raft.messages import Verdict, VoteRequest
+from iotdb_cluster.cluster.raft.state import GroupState
+from iotdb_cluster.types.identity import EntryId, NodeId
+
+WAIT_TIMEOUTS = 3
+"""The shortest wait, in maximum election timeouts. A node that runs asks for votes several times meanwhile."""
+
+_NO_LONGER_LOG = (Verdict.AGREE, Verdict.META_LOG_STALE, Verdict.NOT_IN_GROUP)
+
+
+class ColdStart:
+    """What a member has learned of the other logs. It lasts from the start until the member hears a leader."""
+
+    def __init__(self, state: GroupState, nodes: Iterable[NodeId], wait_ms: int) -> None:
+        """`nodes` are all nodes of the cluster, because the group may have other members in a newer copy."""
+        self._state = state
+        voters = frozenset() if state.membership is None else state.membership.all_voters
+        self.peers = voters.union(nodes) - {state.me}
+        self._shortest_wait_ms = WAIT_TIMEOUTS * state.settings.election_timeout_max_ms
+        self._wait_ms = max(wait_ms, self._shortest_wait_ms)
+        self._unheard = self.peers
+        """Replaced, not changed, because reports read it in other threads."""
+        self._ahead_since_ms: dict[NodeId, int] = {}
+        self._newcomer_positions: dict[NodeId, EntryId] = {}
+        """The longer logs of candidates that this copy does not know."""
+        self._majority_since_ms: int | None = None
+
+    def note_answer(self, peer: NodeId, verdict: Verdict) -> None:
+        if verdict is Verdict.LOG_MISMATCH:
+            self._note_ahead(peer)
+        elif verdict in _NO_LONGER_LOG:
+            self._unheard -= {peer}
+
+    def compare(self, request: VoteRequest) -> Verdict | None:
+        """Compare the log of a candidate with this one. Returns a refusal, or None if the usual rules decide.
+
+        The members may have changed between two copies. So this also applies to candidates that this log lacks.
+        """
+        position = self._state.voting_position
+        if request.last > position:
+            self._note_ahead(request.candidate)
+            if request.candidate not in self.peers:
+                self._newcomer_positions[request.candidate] = request.last
+        is_behind = request.last < position or self._is_behind_newcomer(request.last)
+        return Verdict.LOG_MISMATCH if request.pre and is_behind else None
+
+    def _is_behind_newcomer(self, last: EntryId) -> bool:
+        """A candidate cannot ask a node that joined after its copy was taken. So this member responds for that node.
+
+        It does so only for one wait, because the newcomer may have stopped since.
+        """
+        return any(
+            last < position and self._state.now_ms < self._ahead_since_ms[newcomer] + self._wait_ms
+            for newcomer, position in self._newcomer_positions.items()
+        )
+
+    def _note_ahead(self, peer: NodeId) -> None:
+        self._ahead_since_ms.setdefault(peer, self._state.now_ms)
+        self._unheard -= {peer}
+
+    def allows_campaign(self) -> bool:
+        """Call this when a majority has granted a pre-vote.
+
+        The wait begins with the first majority, so a node that has long been alone waits, too. A node with a longer
+        log must sit out a wait of its own, and gets more time for that.
+        """
+        now_ms = self._state.now_ms
+        if self._majority_since_ms is None:
+            self._majority_since_ms = now_ms
+        if self._ahead_since_ms:
+            since_ms = max(self._majority_since_ms, *self._ahead_since_ms.values())
+            return now_ms >= since_ms + self._wait_ms + 2 * self._shortest_wait_ms
+        return not self._unheard or now_ms >= self._majority_since_ms + self._wait_ms
+
+    @property
+    def awaited(self) -> frozenset[NodeId]:
+        """The silent nodes for which this member waits, although it has a majority. For any thread."""
+        return frozenset() if self._majority_since_ms is None else self._unheard

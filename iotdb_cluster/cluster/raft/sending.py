@@ -1,0 +1,136 @@
+"""Which appends, heartbeats and snapshots a leader sends, and when."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+
+from iotdb_cluster.cluster.raft.effects import Send, SendSnapshot
+from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, LogCheck
+from iotdb_cluster.cluster.raft.progress import Progress
+from iotdb_cluster.cluster.raft.reads import ReadQueue
+from iotdb_cluster.cluster.raft.state import GroupState
+from iotdb_cluster.cluster.raft.transfer import LeadershipTransfer
+from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
+from iotdb_cluster.types.identity import LogIndex, NodeId
+
+SPARE_MAX_BYTES = 64 * 1024
+"""The most that is collected for a spare voter. Larger calls gain nothing from waiting."""
+
+
+class Sender:
+    """Sends the calls of a leader during one term. It delays those for which nobody waits."""
+
+    def __init__(
+        self,
+        state: GroupState,
+        progress: Mapping[NodeId, Progress],
+        reads: ReadQueue,
+        transfer: LeadershipTransfer,
+        is_voter: Callable[[NodeId], bool],
+    ) -> None:
+        self._state = state
+        self._progress = progress
+        self._reads = reads
+        self._transfer = transfer
+        self._is_voter = is_voter
+        self._urgent_index: LogIndex = 0
+        """Entries up to here and their commit are not delayed: a strong read needs them, or they are no plans."""
+        self._appended_at_ms: int | None = None
+        self._burst_until_ms = 0
+        """Entries follow each other closely until then. Meanwhile, only regular heartbeats carry the commit index."""
+        self.next_delayed_ms = state.now_ms
+        """When to send a delayed call: a new commit index, or the entries for a spare voter."""
+
+    def note_appended(self, entries: Sequence[Entry]) -> None:
+        """Only plans may be delayed, so mark any other entry as urgent. Also notice a burst of appends."""
+        state, now_ms = self._state, self._state.now_ms
+        for entry in entries:
+            if entry.kind not in PLAN_FORMATS:
+                self._urgent_index = entry.index
+        pause_ms = state.settings.commit_heartbeat_interval_ms
+        if self._appended_at_ms is not None and now_ms < self._appended_at_ms + pause_ms:
+            self._burst_until_ms = now_ms + pause_ms
+        self._appended_at_ms = now_ms
+
+    def hurry_up_to(self, index: LogIndex) -> None:
+        """Do not delay the entries up to `index`, nor the news of their commit."""
+        self._urgent_index = max(self._urgent_index, index)
+
+    def send_what_is_due(self, next_beat_ms: int) -> None:
+        """Emit all calls that are due. `next_beat_ms` is the time of the next regular heartbeats."""
+        heartbeat: Heartbeat | None = None
+        requests: dict[tuple[LogIndex, LogIndex], AppendRequest] = {}
+        self.next_delayed_ms = next_beat_ms
+        interval_ms = self._state.settings.commit_heartbeat_interval_ms
+        for peer, progress in self._progress.items():
+            if progress.spare_until_ms is not None:
+                self._delay_appends(progress, progress.spare_until_ms)
+            self._send_appends(peer, progress, requests)
+            asked_round = self._reads.asked_round if self._is_voter(peer) else 0
+            state = self._state
+            not_before_ms = 0 if progress.commit_told < self._urgent_index else self._burst_until_ms
+            due_at_ms = progress.heartbeat_due_at_ms(
+                state.commit_index, asked_round, interval_ms, commit_not_before_ms=not_before_ms
+            )
+            if due_at_ms is None:
+                continue
+            if due_at_ms > state.now_ms:
+                self.next_delayed_ms = min(self.next_delayed_ms, due_at_ms)
+            else:
+                if heartbeat is None:
+                    heartbeat = Heartbeat(state.term, state.me, state.commit_index, self._reads.round)
+                    self._reads.heartbeat_sent()
+                message = heartbeat if progress.is_checked else replace(heartbeat, check=self._check(peer, progress))
+                progress.heartbeat_sent(message, state.now_ms)
+                state.emit(Send(peer, message))
+
+    def _check(self, peer: NodeId, progress: Progress) -> LogCheck:
+        state = self._state
+        has_majority = state.log.term_at(state.commit_index) == state.term
+        forgotten = progress.acknowledged_before if progress.has_regressed else 0
+        return LogCheck(peer, state.log.history, forgotten, has_diverged=progress.has_diverged and has_majority)
+
+    def _delay_appends(self, progress: Progress, until_ms: int) -> None:
+        """Collect entries for a spare voter, so that one call and one sync carry many of them.
+
+        The delay ends early if somebody may wait for this voter, or if its next call is full.
+        """
+        state, settings = self._state, self._state.settings
+        if (
+            state.now_ms >= until_ms
+            or self._transfer.is_under_way
+            or progress.match_index < self._urgent_index
+            or state.log.last_index - progress.match_index >= settings.append_max_entries
+            or state.log.bytes_behind(progress.match_index) >= min(SPARE_MAX_BYTES, settings.append_max_bytes)
+        ):
+            progress.spare_until_ms = None
+        elif progress.next_index <= state.log.last_index:
+            self.next_delayed_ms = min(self.next_delayed_ms, until_ms)
+
+    def sendable(self, peer: NodeId) -> LogIndex:
+        """Learners get committed entries only: if their logs outran the voters', they could block elections."""
+        return self._state.log.last_index if self._is_voter(peer) else self._state.commit_index
+
+    def _send_appends(
+        self, peer: NodeId, progress: Progress, requests: dict[tuple[LogIndex, LogIndex], AppendRequest]
+    ) -> None:
+        """Emit the appends that are due for a peer. Peers that need the same entries share a request of `requests`."""
+        settings, log = self._state.settings, self._state.log
+        sendable = self.sendable(peer)
+        while progress.next_index <= sendable and progress.may_append(settings.inflight_appends_max):
+            if progress.next_index <= log.snapshot.index:
+                progress.needs_snapshot = True
+                self._state.emit(SendSnapshot(peer, log.snapshot.index))
+                return
+            last = sendable if progress.is_sure else progress.next_index
+            request = requests.get((progress.next_index, last))
+            if request is None:
+                entries = log.entries_within(
+                    progress.next_index,
+                    last,
+                    max_bytes=settings.append_max_bytes,
+                    max_entries=settings.append_max_entries,
+                )
+                request = AppendRequest(self._state.term, log.id_at(progress.next_index - 1), entries)
+                requests[progress.next_index, last] = request
+            progress.append_sent(request, self._state.now_ms)
+            self._state.emit(Send(peer, request))

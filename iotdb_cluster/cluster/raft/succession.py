@@ -1,0 +1,43 @@
+"""The target's side of a hand-over: it accepts or declines a `TimeoutNow` before any term rises.
+
+A leader follows moves and new databases by its own applied meta log. So a target that has applied less than the present
+leader declines. It first waits a moment, because a healthy node applies an entry only milliseconds after another one.
+"""
+
+from iotdb_cluster.cluster.raft.effects import Role
+from iotdb_cluster.cluster.raft.events import Token
+from iotdb_cluster.cluster.raft.messages import TimeoutNow, Verdict
+from iotdb_cluster.cluster.raft.settings import RaftSettings
+from iotdb_cluster.cluster.raft.state import GroupState
+
+META_WAIT_MS = 100
+
+
+def meta_wait_ms(settings: RaftSettings) -> int:
+    """How long a target waits for its meta log. A leader that must go has time to try three targets."""
+    return min(META_WAIT_MS, settings.transfer_timeout_ms // 4)
+
+
+class Offer:
+    """A `TimeoutNow` that this member has not answered yet."""
+
+    def __init__(self, state: GroupState, message: TimeoutNow, token: Token) -> None:
+        self._state = state
+        self.message = message
+        self.token = token
+        self.deadline_ms = state.now_ms + meta_wait_ms(state.settings)
+        self._last = state.log.last_id
+
+    def verdict(self, *, is_stopping: bool) -> Verdict | None:
+        """The answer, or None while this member waits for its meta log."""
+        state, message = self._state, self.message
+        if state.term != message.term:
+            return Verdict.STALE_TERM
+        if is_stopping or state.role is not Role.FOLLOWER or not state.is_voter or not state.has_reached_mark:
+            return Verdict.NOT_IN_GROUP
+        if not message.pre and state.log.last_id != self._last:
+            # The leader has given up and appends again. A campaign would depose it, and might lose.
+            return Verdict.META_LOG_STALE
+        if message.meta_applied is None or state.context.meta_applied.index >= message.meta_applied:
+            return Verdict.AGREE
+        return Verdict.META_LOG_STALE if state.now_ms >= self.deadline_ms else None

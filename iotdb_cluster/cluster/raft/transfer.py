@@ -1,0 +1,240 @@
+"""The leader's side of a hand-over (Raft thesis, "Leadership transfer extension"). `succession` is the target's side.
+
+The leader blocks proposals, commits what it has appended, and sends `TimeoutNow` once the target has the whole log.
+The target accepts or declines before any term rises. So a hand-over that is declined costs no election.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from iotdb_cluster.cluster.raft.effects import Send
+from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, HeartbeatAnswer, TimeoutNow, Verdict
+from iotdb_cluster.cluster.raft.progress import Progress
+from iotdb_cluster.cluster.raft.state import GroupState
+from iotdb_cluster.cluster.raft.succession import meta_wait_ms
+from iotdb_cluster.types.identity import LogIndex, NodeId
+
+BACKOFF_DOUBLINGS_MAX = 3
+"""The pause after a refusal is one maximum election timeout. It doubles with each further refusal, this often."""
+
+PREFERENCE_WAITS = 2
+"""A leader that must go looks for a level successor for as long as this many targets may wait for their meta logs."""
+
+
+@dataclass(slots=True)
+class Handover:
+    """A hand-over that blocks proposals. `sent` is the `TimeoutNow` to `target` that has not been refused."""
+
+    target: NodeId | None
+    deadline_ms: int
+    insists_at_ms: int | None = None
+    """Set if the leader must go. It then tries one successor after another, and from this time on none may decline."""
+    sent: TimeoutNow | None = None
+    unavailable: set[NodeId] = field(default_factory=set)
+    """Targets that did not answer, or that cannot lead for another reason than their meta log."""
+
+
+@dataclass(slots=True)
+class Backoff:
+    """A peer's refusals in this term, and when it may be asked again."""
+
+    refusals: int = 0
+    until_ms: int = 0
+    is_behind: bool = False
+    """The peer has declined because of its meta log, and has not said since that it is level."""
+    question: TimeoutNow | None = None
+    """The last `pre` request, which asks whether it is level now."""
+
+
+class LeadershipTransfer:
+    """Hands leadership over, to one target at a time."""
+
+    def __init__(self, state: GroupState, progress: Mapping[NodeId, Progress]) -> None:
+        self._state = state
+        self._progress = progress
+        self._handover: Handover | None = None
+        self._backoffs: dict[NodeId, Backoff] = {}
+        self._leaves = False
+        """The committed membership excludes this leader, so it steps down afterwards, even if the hand-over fails."""
+        self._stops = False
+        self.is_over = False
+        """True when an excluded leader has handed over, or failed to. It must step down."""
+
+    @property
+    def is_under_way(self) -> bool:
+        """True while no proposals are accepted.
+
+        A stopping leader accepts none even if it has found no successor. Its followers are then down or stopping, too,
+        so a new entry might never be committed. Only the single voter of a group goes on to the end.
+        """
+        return self._handover is not None or (self._stops and bool(self._successors()))
+
+    @property
+    def seeks_successor(self) -> bool:
+        """True from the beginning of a hand-over until it has failed, or the successor has deposed this leader."""
+        return self._handover is not None
+
+    def backs_off_from(self, peer: NodeId) -> bool:
+        """True while `begin` ignores this peer, because a hand-over to it has failed lately."""
+        backoff = self._backoffs.get(peer)
+        return backoff is not None and self._state.now_ms < backoff.until_ms
+
+    # ---- beginning ----
+
+    def begin(self, to: NodeId | None) -> None:
+        """Hand over to `to`, or to the best follower. Do nothing if there is none. The target may decline."""
+        if self.is_under_way or not self._state.is_bootstrapped:
+            return
+        if to is None:
+            to = self._best_of(peer for peer in self._live_successors() if not self.backs_off_from(peer))
+        if to is None or to not in self._successors() or self.backs_off_from(to):
+            return
+        if self._is_behind(to):
+            self._ask_whether_level(to)
+        else:
+            self._handover = Handover(to, self._deadline_ms())
+
+    def begin_to_leave(self) -> None:
+        """Hand over to any follower, because the committed membership excludes this leader."""
+        if not self._leaves:
+            self._leaves = True
+            self._insist()
+
+    def begin_to_stop(self) -> None:
+        """Hand over to any follower, because this node stops."""
+        if not self._stops:
+            self._stops = True
+            if self._state.is_bootstrapped and self._successors():
+                self._insist()
+
+    def _insist(self) -> None:
+        """Replace any other hand-over. A target that was told to campaign stays, so that no second one campaigns."""
+        handover = self._handover or Handover(target=None, deadline_ms=0)
+        handover.deadline_ms = self._deadline_ms()
+        handover.insists_at_ms = self._state.now_ms + PREFERENCE_WAITS * meta_wait_ms(self._state.settings)
+        self._handover = handover
+
+    def _ask_whether_level(self, peer: NodeId) -> None:
+        """Ask a peer that has declined before. It will probably decline again, so proposals are not blocked for it."""
+        state = self._state
+        question = TimeoutNow(state.term, state.me, state.context.meta_applied.index, pre=True)
+        self._back_off_from(peer).question = question
+        state.emit(Send(peer, question))
+
+    # ---- steps ----
+
+    def advance(self) -> None:
+        """Tell the target to campaign once it has the whole log. Called at the end of each step."""
+        handover, state = self._handover, self._state
+        if handover is None or handover.sent is not None:
+            return
+        if state.commit_index < state.log.last_index:
+            # Callers wait for these entries. A deposed leader that stops or leaves may never learn their outcome.
+            return
+        may_decline = True
+        if handover.insists_at_ms is not None:
+            handover.target, may_decline = self._next_target(handover.unavailable, handover.insists_at_ms)
+        if handover.target is None or handover.target not in self._successors():
+            self._end()
+        elif self._progress[handover.target].match_index == state.log.last_index:
+            handover.sent = TimeoutNow(state.term, state.me, self._required_meta_index() if may_decline else None)
+            state.emit(Send(handover.target, handover.sent))
+
+    def _next_target(self, unavailable: set[NodeId], insists_at_ms: int) -> tuple[NodeId | None, bool]:
+        """The successor of a leader that must go, and whether it may decline.
+
+        It may if there is time, and another follower that may be level. A leader whose meta log lags serves better than
+        no leader for an election timeout. While there is time, it also waits for the log of a follower that is willing.
+        """
+        available = [peer for peer in self._live_successors() if peer not in unavailable]
+        preferred = [peer for peer in available if not self._is_behind(peer)]
+        if preferred and self._state.now_ms < insists_at_ms:
+            return self._best_of(self._most_willing(preferred)), len(preferred) > 1
+        return self._best_of(available), False
+
+    def answered(self, message: TimeoutNow, answer: HeartbeatAnswer) -> None:
+        if message.pre:
+            self._question_answered(message, answer.verdict)
+        elif answer.verdict is not Verdict.AGREE:
+            self._target_failed(message, is_behind=answer.verdict is Verdict.META_LOG_STALE)
+        elif self._leaves and self._handover is not None and self._handover.sent is message:
+            self.is_over = True  # This leader is no member, so no vote request will depose it.
+
+    def call_failed(self, message: AppendRequest | Heartbeat | TimeoutNow) -> None:
+        """A call got no answer. If it was the hand-over's, its target counts as unavailable."""
+        self._target_failed(message, is_behind=False)
+
+    def _question_answered(self, question: TimeoutNow, verdict: Verdict) -> None:
+        asked = next((peer for peer, backoff in self._backoffs.items() if backoff.question is question), None)
+        if asked is not None and verdict is Verdict.AGREE:
+            del self._backoffs[asked]
+            self.begin(asked)
+
+    def _target_failed(self, message: AppendRequest | Heartbeat | TimeoutNow, *, is_behind: bool) -> None:
+        handover = self._handover
+        if handover is None or handover.target is None or handover.sent is not message:
+            return
+        self._back_off_from(handover.target).is_behind |= is_behind
+        if handover.insists_at_ms is None:
+            self._end()
+            return
+        # A target must not decline a request without a meta index. If it does, asking it again would never end.
+        if not is_behind or handover.sent.meta_applied is None:
+            handover.unavailable.add(handover.target)
+        handover.sent = None
+
+    def tick(self) -> None:
+        if self._handover is not None and self._state.now_ms >= self._handover.deadline_ms:
+            self._end()
+
+    def _end(self) -> None:
+        """End the hand-over. The leader continues, unless the membership excludes it."""
+        self.is_over = self._leaves
+        self._handover = None
+
+    def _back_off_from(self, peer: NodeId) -> Backoff:
+        backoff = self._backoffs.setdefault(peer, Backoff())
+        pause_ms = self._state.settings.election_timeout_max_ms << min(backoff.refusals, BACKOFF_DOUBLINGS_MAX)
+        backoff.until_ms = self._state.now_ms + pause_ms
+        backoff.refusals += 1
+        return backoff
+
+    # ---- successors ----
+
+    def _deadline_ms(self) -> int:
+        return self._state.now_ms + self._state.settings.transfer_timeout_ms
+
+    def _required_meta_index(self) -> LogIndex | None:
+        context = self._state.context
+        return context.meta_applied.index if context.targets_may_decline else None
+
+    def _is_behind(self, peer: NodeId) -> bool:
+        backoff = self._backoffs.get(peer)
+        return backoff is not None and backoff.is_behind
+
+    def _successors(self) -> frozenset[NodeId]:
+        membership = self._state.membership
+        return membership.voters - {self._state.me} if membership is not None else frozenset()
+
+    def _live_successors(self) -> list[NodeId]:
+        heard_after = self._state.now_ms - self._state.settings.election_timeout_min_ms
+        return [
+            peer
+            for peer in self._successors()
+            if self._progress[peer].last_contact_ms > heard_after and not self._progress[peer].has_regressed
+        ]
+
+    def _most_willing(self, peers: list[NodeId]) -> list[NodeId]:
+        least = min(map(self._state.reluctance_of, peers))
+        return [peer for peer in peers if self._state.reluctance_of(peer) == least]
+
+    def _best_of(self, peers: Iterable[NodeId]) -> NodeId | None:
+        """The peer with the longest log.
+
+        Among equals, it is one that is not known to be behind, then the most willing one, then the lowest number.
+        """
+
+        def merits(peer: NodeId) -> tuple[int, ...]:
+            return self._progress[peer].match_index, not self._is_behind(peer), -self._state.reluctance_of(peer), -peer
+
+        return max(peers, key=merits, default=None)

@@ -1,0 +1,184 @@
+"""The state of a group member that other modules may read between steps."""
+
+from collections.abc import Mapping
+
+from iotdb_cluster.cluster.raft.cold_start import ColdStart
+from iotdb_cluster.cluster.raft.effects import Role
+from iotdb_cluster.cluster.raft.election import LeaderWatch
+from iotdb_cluster.cluster.raft.events import Answered, CallFailed
+from iotdb_cluster.cluster.raft.follower import Follower
+from iotdb_cluster.cluster.raft.log import RaftLog
+from iotdb_cluster.cluster.raft.messages import AppendRequest, Verdict
+from iotdb_cluster.cluster.raft.progress import Progress
+from iotdb_cluster.cluster.raft.replication import Leadership
+from iotdb_cluster.cluster.raft.settings import RaftSettings
+from iotdb_cluster.cluster.raft.state import GroupState
+from iotdb_cluster.cluster.raft.succession import Offer
+from iotdb_cluster.types.history import CommittedHistory, history_up_to
+from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
+from iotdb_cluster.types.membership import Membership
+
+
+class RaftView:
+    _state: GroupState
+    _watch: LeaderWatch
+    _follower: Follower
+    _leadership: Leadership | None
+    _offer: Offer | None
+    _cold_start: ColdStart | None
+    _election_deadline_ms: int
+
+    @property
+    def me(self) -> NodeId:
+        return self._state.me
+
+    @property
+    def settings(self) -> RaftSettings:
+        return self._state.settings
+
+    @property
+    def role(self) -> Role:
+        return self._state.role
+
+    @property
+    def is_leader(self) -> bool:
+        return self._leadership is not None
+
+    @property
+    def leader(self) -> NodeId | None:
+        """The leader of the current term, if this member knows it."""
+        return self._state.leader
+
+    @property
+    def term(self) -> Term:
+        return self._state.hard_state.term
+
+    @property
+    def hard_state(self) -> HardState:
+        return self._state.hard_state
+
+    @property
+    def log(self) -> RaftLog:
+        return self._state.log
+
+    @property
+    def left_mark(self) -> LeftMark:
+        """The mark to keep when this replica is dropped. It is never behind the mark of an earlier replica."""
+        return LeftMark(self._state.hard_state, self._state.voting_position)
+
+    @property
+    def last_id(self) -> EntryId:
+        return self._state.log.last_id
+
+    @property
+    def commit_index(self) -> LogIndex:
+        """Equals the applied index once the effects of the last step are carried out."""
+        return self._state.commit_index
+
+    @property
+    def known_commit_index(self) -> LogIndex:
+        """The highest commit index that this member knows of, its own or the leader's."""
+        return max(self.commit_index, self._follower.heard_commit)
+
+    @property
+    def committed_history(self) -> CommittedHistory:
+        """The entries that this member has known to be committed, also before its start."""
+        index = self._state.kept_index
+        return CommittedHistory(history_up_to(self.log.history, index), index)
+
+    @property
+    def checks_logs(self) -> bool:
+        return self._state.checks_logs
+
+    def check_snapshot(self, last: EntryId) -> None:
+        """Raise `EntriesContradicted` if a snapshot up to `last` must not replace the state machine."""
+        self._state.check_snapshot(last)
+
+    @property
+    def durable_index(self) -> LogIndex:
+        return self._state.durable_index
+
+    @property
+    def membership(self) -> Membership | None:
+        """The newest membership of the log, committed or not; else the seed nodes, if any."""
+        return self._state.membership
+
+    @property
+    def committed_membership(self) -> Membership | None:
+        return self._state.committed_membership
+
+    @property
+    def is_bootstrapped(self) -> bool:
+        """False until the bootstrap membership is known to be committed."""
+        return self._state.is_bootstrapped
+
+    @property
+    def has_heard_leader(self) -> bool:
+        """True once a leader was heard since the start. Until then this member serves no requests."""
+        return self._watch.has_heard_leader
+
+    @property
+    def awaited_nodes(self) -> frozenset[NodeId]:
+        """The silent nodes for which the first election after the start waits. Any thread may ask."""
+        cold_start = self._cold_start
+        return frozenset() if cold_start is None else cold_start.awaited
+
+    @property
+    def has_committed_own_term(self) -> bool:
+        """True for a leader that may serve reads and membership changes."""
+        return self._leadership is not None and self._leadership.has_committed_own_term
+
+    @property
+    def leads_alone(self) -> bool:
+        """True for a leader whose group has no other member. No other leader can exist before its next step."""
+        leadership, state = self._leadership, self._state
+        if leadership is None or leadership.progress:
+            return False
+        return leadership.has_committed_own_term and state.log.membership_index <= state.commit_index
+
+    @property
+    def is_handing_over(self) -> bool:
+        """True for a leader that accepts no proposals, because it hands over or stops."""
+        return self._leadership is not None and self._leadership.transfer.is_under_way
+
+    @property
+    def seeks_successor(self) -> bool:
+        """True for a leader whose hand-over has begun, and has not failed."""
+        return self._leadership is not None and self._leadership.transfer.seeks_successor
+
+    def backs_off_from(self, peer: NodeId) -> bool:
+        """True for a leader that would not hand over to `peer` now, because that has failed lately."""
+        return self._leadership is not None and self._leadership.transfer.backs_off_from(peer)
+
+    @property
+    def is_busy_appending(self) -> bool:
+        """True for a leader that can send no voter another append now."""
+        return self._leadership is not None and self._leadership.is_busy_appending
+
+    def awaits(self, event: Answered | CallFailed) -> bool:
+        """False if the event can wait for the next one: a follower has the newest entry, which was committed before.
+
+        Any thread may ask.
+        """
+        message, last = event.message, self.last_id.index
+        return not (
+            isinstance(event, Answered)
+            and isinstance(message, AppendRequest)
+            and event.answer.verdict is Verdict.AGREE
+            and message.entries[-1].index == last == self.commit_index
+            and not self.is_handing_over
+        )
+
+    @property
+    def progress(self) -> Mapping[NodeId, Progress]:
+        """The peers of a leader; empty for other roles."""
+        return self._leadership.progress if self._leadership is not None else {}
+
+    @property
+    def next_deadline_ms(self) -> int:
+        """The latest time for the next `Tick`."""
+        if self._leadership is not None:
+            return self._leadership.next_beat_ms
+        if self._offer is not None:
+            return min(self._offer.deadline_ms, self._election_deadline_ms)
+        return self._election_deadline_ms

@@ -1,0 +1,162 @@
+"""Collects the proposals of each group, so that one log write and one call per follower carry many of them."""
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
+from iotdb_cluster.types.identity import GroupId
+
+UNTIL_EVENT = 1 << 30
+"""Larger than any batch. Means: do not wait for more proposals, wait for the next Raft event."""
+
+WAIT_MAX_MS = 10
+"""Longest wait for callers that were just answered."""
+
+LARGE_PROPOSAL_BYTES = 32 * 1024
+"""A group of one member does not wait for the callers of proposals of this size, if its disk is fast."""
+
+FAST_SYNC_MS = 4
+"""A disk is fast if a batch is answered within this time."""
+
+SKIPPED_WAITS_MAX = 16
+"""If expected callers do not return, skip the wait for the next batches. The number doubles each time, up to this."""
+
+
+@dataclass(slots=True)
+class ExpectedCallers:
+    """The callers that the next batch waits for, because they were just answered.
+
+    Most callers send their next call as soon as they are answered. Without a wait they would split into two halves that
+    take turns, which doubles the syncs and calls.
+    """
+
+    count: int = 0
+    """Wait for this many callers, but only until `until_ms`."""
+    until_ms: int = 0
+    misses: int = 0
+    """How often in a row most expected callers did not return."""
+    skipped_waits: int = 0
+    """How many of the next batches do not wait."""
+
+    def expect(self, count: int, took_ms: int, now_ms: int, wait_max_ms: int) -> None:
+        """A batch was answered. Wait for so many callers, for at most twice the time that it took."""
+        if self.skipped_waits:
+            self.skipped_waits -= 1
+            return
+        self.count = count
+        self.until_ms = now_ms + min(max(1, 2 * took_ms), wait_max_ms)
+
+    def missing(self, arrived: int, now_ms: int) -> int:
+        """How many callers are still waited for. The wait ends when this returns 0."""
+        if not self.count:
+            return 0
+        missing = self.count - arrived
+        if missing > 0 and now_ms < self.until_ms:
+            return missing
+        self.misses = self.misses + 1 if missing > self.count // 2 else 0
+        self.skipped_waits = min(1 << self.misses, SKIPPED_WAITS_MAX) if self.misses else 0
+        self.count = 0
+        return 0
+
+
+@dataclass(slots=True)
+class _Group:
+    """Proposals of one group, and how many more are expected."""
+
+    batch: ProposalBatch = field(default_factory=ProposalBatch)
+    proposed_at_ms: int = 0
+    expected: ExpectedCallers = field(default_factory=ExpectedCallers)
+
+
+class ProposalBatcher:
+    """Collects proposals for each group until the group can take them.
+
+    It also waits for the callers of the last batch. Only `add` may be called outside of a turn.
+    """
+
+    def __init__(self) -> None:
+        self._arrived: deque[tuple[GroupId, Proposal]] = deque()
+        self._groups: dict[GroupId, _Group] = {}
+        # Replaced as a whole at the end of each turn, so that other threads always see a consistent state.
+        self._missing: dict[GroupId, int] = {}
+        self.is_due = False
+        """True if the next turn has proposals to submit."""
+
+    def add(self, group: GroupId, proposal: Proposal) -> bool:
+        """Add a proposal. True if it needs a turn now, False if a later event or the time will cause one."""
+        self._arrived.append((group, proposal))
+        if len(self._arrived) < self._missing.get(group, 0):
+            return False
+        self.is_due = True
+        return True
+
+    def collect(self) -> None:
+        self.is_due = False
+        for _ in range(len(self._arrived)):
+            group, proposal = self._arrived.popleft()
+            self._of(group).batch.proposals.append(proposal)
+
+    def waiting_groups(self) -> list[GroupId]:
+        return [group for group, each in self._groups.items() if each.batch.proposals]
+
+    def missing(self, group: GroupId, now_ms: int) -> int:
+        """How many proposals a group still waits for; 0 if its batch may go."""
+        of_group = self._groups.get(group)
+        return 0 if of_group is None else of_group.expected.missing(len(of_group.batch.proposals), now_ms)
+
+    def take(self, group: GroupId, now_ms: int) -> ProposalBatch:
+        """Remove and return the batch of a group, to propose it now."""
+        of_group = self._of(group)
+        batch, of_group.batch = of_group.batch, ProposalBatch()
+        of_group.proposed_at_ms = now_ms
+        return batch
+
+    def forget(self, group: GroupId) -> ProposalBatch | None:
+        """The group is gone. Return its proposals."""
+        of_group = self._groups.pop(group, None)
+        return None if of_group is None else of_group.batch
+
+    def answered(self, group: GroupId, done: Sequence[Proposal], now_ms: int, *, is_alone: bool = False) -> None:
+        """The callers of some proposals were answered together. `is_alone`: the group has no other member."""
+        of_group, count = self._of(group), len(done)
+        if count < 2:
+            return  # a single caller gains nothing from batching
+        took_ms = now_ms - of_group.proposed_at_ms
+        if is_alone and took_ms <= FAST_SYNC_MS and _bytes_of(done) >= LARGE_PROPOSAL_BYTES * count:
+            return  # two halves are faster here: one is decoded while the other is synced
+        of_group.expected.expect(len(of_group.batch.proposals) + count, took_ms, now_ms, WAIT_MAX_MS)
+
+    def hold(self, busy: Iterable[GroupId], now_ms: int) -> int | None:
+        """End a turn: proposals of `busy` groups wait for an event, others for expected callers.
+
+        Return when the first wait ends, or None. Sets `is_due` if some proposals need not wait.
+        """
+        missing_by_group = dict.fromkeys(busy, UNTIL_EVENT)
+        due_ms: int | None = None
+        for group, of_group in self._groups.items():
+            if group in missing_by_group:
+                continue
+            if of_group.expected.count and (missing := self.missing(group, now_ms)):
+                missing_by_group[group] = missing
+                until_ms = of_group.expected.until_ms
+                due_ms = until_ms if due_ms is None else min(due_ms, until_ms)
+            elif of_group.batch.proposals:
+                self.is_due = True
+        self._missing = missing_by_group
+        # A proposal added since then may have been told to wait, according to the old state.
+        if self._arrived and any(
+            len(self._arrived) >= missing_by_group.get(group, 0) for group, _ in tuple(self._arrived)
+        ):
+            self.is_due = True
+        return due_ms
+
+    def _of(self, group: GroupId) -> _Group:
+        of_group = self._groups.get(group)
+        if of_group is None:
+            of_group = self._groups[group] = _Group()
+        return of_group
+
+
+def _bytes_of(proposals: Sequence[Proposal]) -> int:
+    return sum([len(payload.body) for proposal in proposals for payload in proposal.payloads])

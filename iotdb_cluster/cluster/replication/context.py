@@ -1,0 +1,67 @@
+"""The objects that all members of a node share: runtime, clock, disk, peers and settings."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.cluster.replication.peers import Peers
+from iotdb_cluster.cluster.replication.runtime import Runtime
+from iotdb_cluster.metrics import Metrics
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.machine_memory import LargeQueries
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.passwords import Hasher
+
+
+class AddressBook(Protocol):
+    """The known nodes and their addresses, according to the meta log."""
+
+    def find(self, identifier: NodeId) -> Node | None:
+        """The node with this identifier, if known."""
+
+    def client_port_of(self, identifier: NodeId) -> int | None:
+        """The client port of a node, if known."""
+
+
+class Submit(Protocol):
+    """Runs work in the background, one task after the other. Urgent tasks do not wait for others."""
+
+    def __call__(self, work: Callable[[], None], *, is_urgent: bool = False) -> None: ...
+
+
+@dataclass(slots=True)
+class Context:
+    """Dependencies of a member, so that the simulator can replace them.
+
+    Only `me`, `is_closing` and `slow_nodes` change. A node may take another identifier until others rely on it.
+    """
+
+    me: Node
+    settings: Settings
+    clock: Clock
+    runtime: Runtime
+    peers: Peers
+    disk: Disk
+    address_book: AddressBook
+    draw: Callable[[int, int], int]
+    """Returns a random number between two bounds, both included."""
+    submit: Submit
+    metrics: Metrics
+    hasher: Hasher
+    large_queries: LargeQueries = field(default_factory=LargeQueries)
+    admission: Admission = field(default_factory=Admission)
+    is_closing: bool = False
+    """True in the last moments of a stop. No call looks for a leader any more."""
+    slow_nodes: frozenset[NodeId] = frozenset()
+    """The nodes that reads avoid: those that have found their disks slow, and this one for a while after a stall."""
+
+    @property
+    def is_disk_hanging(self) -> bool:
+        """True while a turn has waited for the disk so long that the groups of this node elect other leaders."""
+        return self.runtime.sync_times.running_ms >= self.settings.election_timeout_max_ms
+
+    def write_deadline(self) -> Deadline:
+        return Deadline.after(self.clock, self.settings.write_deadline_ms)

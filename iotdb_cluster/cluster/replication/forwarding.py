@@ -1,0 +1,137 @@
+"""Sends small plans to the leader of a group on another node, many plans in one call.
+
+Plans that arrive while a call is in flight share the next call. This needs no extra thread: the first caller sends its
+plan at once. When the answer arrives, one of the waiting callers sends all waiting plans.
+"""
+
+import threading
+from dataclasses import dataclass, field
+
+from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.cluster.replication.peers import Peers
+from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, node_stops
+from iotdb_cluster.errors import Busy, NoLeader, OutcomeUnknown, RequestError, Unreachable
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.types.identity import GroupId, Node, NodeId
+
+SMALL_BYTES = 16_384
+"""A larger plan gets a call of its own, because it would delay the others."""
+
+
+class QueuedTooLong(NoLeader):
+    """A plan waited for earlier calls to its node until its deadline. It was never sent."""
+
+
+@dataclass(slots=True, eq=False)
+class _Caller:
+    """One plan. `answer` is a tuple with its outcome, or an empty tuple if this caller must send the next call."""
+
+    plan: bytes
+    deadline: Deadline
+    answer: Pending[tuple[Outcome, ...]] = field(default_factory=Pending)
+
+
+class PlanForwarder:
+    """Thread-safe. The caller's thread must not wait for another call meanwhile, because it may have to send."""
+
+    def __init__(self, peers: Peers, clock: Clock) -> None:
+        self._peers = peers
+        self._clock = clock
+        self._guard = threading.Lock()
+        # The callers that wait for the next call, by leader and group. A key exists while a call is in flight or due.
+        self._waiting: dict[tuple[NodeId, GroupId], list[_Caller]] = {}
+        self._is_closed = False
+
+    def close(self) -> None:
+        """This node stops. Refuse the plans that wait for a later call, because its answer might come too late."""
+        with self._guard:
+            self._is_closed = True
+            for waiting in self._waiting.values():
+                # A caller that was chosen to send has its answer already, so it stays.
+                waiting[:] = [caller for caller in waiting if not caller.answer.fail(node_stops())]
+
+    async def propose(self, to: Node, group: GroupId, plan: bytes, deadline: Deadline) -> Outcome:
+        """Like `Peers.propose`, for one plan."""
+        if len(plan) > SMALL_BYTES:
+            (outcome,) = await self._peers.propose(to, group, (plan,), deadline.left_ms(self._clock.now_ms()))
+            return outcome
+        target = (to.identifier, group)
+        mine = _Caller(plan, deadline)
+        with self._guard:
+            if self._is_closed:
+                raise node_stops()
+            waiting = self._waiting.get(target)
+            if waiting is None:
+                mine.answer.resolve(())  # This caller is chosen to send, so `close` leaves it in the list.
+                self._waiting[target] = [mine]
+            else:
+                waiting.append(mine)
+        if waiting is not None:
+            try:
+                answer = await mine.answer.within(deadline)
+            except OutcomeUnknown:
+                if self._cancel(target, mine):
+                    raise QueuedTooLong(f"earlier calls to {to} took too long: this one was not sent") from None
+                raise
+            except GeneratorExit:
+                self._cancel(target, mine)
+                raise
+            if answer:
+                return answer[0]
+        return await self._send(target, to, mine)
+
+    async def _send(self, target: tuple[NodeId, GroupId], to: Node, mine: _Caller) -> Outcome:
+        """Send all waiting plans in one call, and answer the other callers."""
+        with self._guard:
+            callers, self._waiting[target] = self._waiting[target], []
+        failure: RequestError = OutcomeUnknown("the caller that sent this plan has ended")
+        try:
+            latest = max(each.deadline for each in callers)
+            left_ms = latest.left_ms(self._clock.now_ms())
+            outcomes = await self._peers.propose(to, target[1], [each.plan for each in callers], left_ms)
+            for caller, outcome in zip(callers, outcomes, strict=True):
+                caller.answer.resolve((outcome,))
+        except RequestError as error:
+            failure = error
+            raise
+        finally:
+            for caller in callers:
+                caller.answer.fail(_copy_of(failure))  # ignored if the caller was answered
+            self._choose_next_sender(target)
+        return outcomes[callers.index(mine)]
+
+    def _choose_next_sender(self, target: tuple[NodeId, GroupId]) -> None:
+        while True:
+            with self._guard:
+                waiting = self._waiting[target]
+                if not waiting:
+                    del self._waiting[target]
+                    return
+                # The call must not end before the last deadline, so the caller with that deadline sends it.
+                sender = max(waiting, key=lambda each: each.deadline)
+            if sender.answer.resolve(()):
+                return
+            with self._guard:
+                if sender in waiting:
+                    waiting.remove(sender)
+
+    def _cancel(self, target: tuple[NodeId, GroupId], mine: _Caller) -> bool:
+        """A caller stops waiting. True if its plan was certainly not sent."""
+        with self._guard:
+            waiting = self._waiting.get(target, [])
+            was_waiting = mine in waiting
+            if was_waiting:
+                waiting.remove(mine)
+        was_chosen = not mine.answer.fail(OutcomeUnknown("the caller stopped waiting")) and was_waiting
+        if was_chosen:
+            self._choose_next_sender(target)
+        return was_waiting
+
+
+def _copy_of(error: RequestError) -> RequestError:
+    """A new error for each caller. One exception raised in several threads would mix their tracebacks."""
+    if isinstance(error, NotLeader):
+        return NotLeader(error.message, error.leader)
+    if isinstance(error, Unreachable | Busy):
+        return type(error)(error.message)
+    return OutcomeUnknown(error.message)

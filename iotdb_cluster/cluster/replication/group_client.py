@@ -1,0 +1,272 @@
+"""Calls to the members of a group, with all retries.
+
+A write is repeated only if the previous attempt certainly had no effect: it was never sent, or the member answered "not
+leader". Otherwise a repeated write could replace a newer value.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from copy import copy
+from enum import IntEnum
+from typing import Protocol, TypeVar
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.forwarding import PlanForwarder
+from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, node_stops
+from iotdb_cluster.errors import (
+    Busy,
+    ClusterError,
+    ErrorKind,
+    NoLeader,
+    NoReplica,
+    OutcomeUnknown,
+    Overloaded,
+    ReadOnly,
+    RequestError,
+    SlotMoving,
+    StatusCode,
+    Unreachable,
+)
+from iotdb_cluster.pending import backoff_ms, pause
+from iotdb_cluster.types.generations import PurgeUnfinished
+from iotdb_cluster.types.identity import META_GROUP, GroupId, Node, NodeId
+
+T = TypeVar("T")
+
+RETRY_MS = 30
+"""First pause before the members of a group are asked again."""
+PURGE_RETRY_MAX_MS = 500
+"""The longest pause of a call that waits for a purge."""
+SILENT_MS = 30_000
+"""For so long, other members are asked before one that gave no answer."""
+QUICK_ROUNDS = 6
+"""Pauses grow after so many rounds. A planned change of leaders is over by then."""
+
+_UNAVAILABLE = frozenset({StatusCode.NO_LEADER, StatusCode.TIME_OUT, StatusCode.PARTITION_NOT_READY})
+"""Errors that concern the member, not the request."""
+
+
+class _Weight(IntEnum):
+    """How much the error of one member says about a request. Of the errors of all members, the heaviest is raised."""
+
+    UNAVAILABLE = 0
+    OVERLOADED = 1
+    """Unlike a member that is down, this one and the next are worth waiting for."""
+    NO_REPLICA_YET = 2
+    REFUSED = 3
+    """The request itself is refused, and a retry would only delay this error."""
+    OTHER_GROUP = 4
+    """The request belongs to another group, so the other errors of this one mean nothing."""
+
+
+def _weight(error: RequestError) -> _Weight:
+    if isinstance(error, SlotMoving):
+        return _Weight.OTHER_GROUP
+    if isinstance(error, NoReplica):
+        return _Weight.NO_REPLICA_YET
+    if isinstance(error, Overloaded):
+        return _Weight.OVERLOADED
+    if error.code in _UNAVAILABLE and error.kind is not ErrorKind.QUERY_TIMED_OUT:
+        return _Weight.UNAVAILABLE
+    return _Weight.REFUSED
+
+
+class LocalMember(Protocol):
+    @property
+    def leader(self) -> NodeId | None:
+        """The presumed leader."""
+
+    async def execute(self, plans: Sequence[bytes], deadline: Deadline) -> list[Outcome]:
+        """Propose plans. Raise `NotLeader` if this member does not lead."""
+
+
+class GroupClient:
+    """Thread-safe. `local` returns this node's member of a group, if any."""
+
+    def __init__(
+        self,
+        context: Context,
+        members_of: Callable[[GroupId], Sequence[Node]],
+        local: Callable[[GroupId], LocalMember | None],
+        is_leaving: Callable[[NodeId], bool],
+    ) -> None:
+        self._context = context
+        self._members_of = members_of
+        self._local = local
+        self._is_leaving = is_leaving
+        self._leaders: dict[GroupId, NodeId] = {}
+        self._silent_until_ms: dict[NodeId, int] = {}
+        """Members that gave no answer, and until when others are asked first."""
+        self._forwarder = PlanForwarder(context.peers, context.clock)
+        self._guard: Callable[[], Awaitable[None]] | None = None
+
+    def guarded(self, guard: Callable[[], Awaitable[None]]) -> "GroupClient":
+        """A view that awaits `guard` before each attempt to send plans. `guard` raises if they are out of date."""
+        view = copy(self)
+        view._guard = guard
+        return view
+
+    def refuse_unsent(self) -> None:
+        """This node stops. Refuse the plans that wait to share a call."""
+        self._forwarder.close()
+
+    def last_leader(self, group: GroupId) -> NodeId | None:
+        """The member that accepted the last plans from this node."""
+        return self._leaders.get(group)
+
+    async def any_member(self, group: GroupId, call: Callable[[Node, int], Awaitable[T]], deadline: Deadline) -> T:
+        """Return the first answer of another member. Only for calls that change nothing.
+
+        `call` gets the member and its share of the time in ms.
+        Raises `SlotMoving` if the request must be routed again: the slot has moved, the group has ended, or no member
+        that answers has a replica.
+        """
+        context = self._context
+        members = [node for node in self._members_of(group) if node.identifier != context.me.identifier]
+        members.sort(key=lambda node: self._drawbacks(group, node.identifier))
+        if not members:
+            # This node asks others only while it cannot read its own replica.
+            raise SlotMoving(f"the only replica of the data group of header {group} is not ready")
+        refusals: list[RequestError] = []
+        for asked, member in enumerate(members):
+            left_ms = deadline.left_ms(context.clock.now_ms())
+            try:
+                return await call(member, left_ms // (len(members) - asked))
+            except RequestError as error:
+                if isinstance(error, Unreachable | OutcomeUnknown):
+                    self._note_silence(member.identifier)
+                refusals.append(error)
+        refusal = max(refusals, key=_weight)
+        if isinstance(refusal, NoReplica):
+            raise SlotMoving(f"no node that answers has a replica of the data group of header {group}") from refusal
+        raise refusal
+
+    def _drawbacks(self, group: GroupId, member: NodeId) -> tuple[bool, ...]:
+        """Sorts the members for a read. Silent ones come last, after those with a slow disk.
+
+        The leader comes first if this node knows it, because a follower may have to catch up before it answers.
+        """
+        own = self._local(group)
+        return self._is_silent(member), member in self._context.slow_nodes, own is None or own.leader != member
+
+    async def leader(
+        self, group: GroupId, plans: Sequence[bytes], deadline: Deadline, *, may_share: bool = False
+    ) -> list[Outcome]:
+        """Send plans to the leader of a group. Return an outcome for each.
+
+        With `may_share`, a single plan may share a call with plans of other callers. Do not use it inside `gather`.
+        """
+        asked: set[NodeId] = set()
+        hint: NodeId | None = None
+        refusal: ClusterError | None = None
+        rounds = 0
+        while True:
+            if self._context.is_closing:
+                raise node_stops()
+            target = self._next_target(group, hint, asked)
+            # A call with hardly any time would fail, and its member would count as silent.
+            if target is None or (asked and deadline.left_ms(self._context.clock.now_ms()) <= RETRY_MS):
+                asked.clear()
+                hint = None
+                await self._pause_before_round(group, deadline, refusal, rounds)
+                rounds += 1
+                continue
+            asked.add(target)
+            if self._guard is not None:
+                await self._guard()
+            try:
+                outcomes = await self._propose(target, group, plans, deadline, may_share=may_share)
+                self._leaders[group] = target
+                self._silent_until_ms.pop(target, None)
+                return outcomes
+            except NotLeader as not_leader:
+                refusal, hint = not_leader, not_leader.leader
+            except Busy as busy:
+                refusal, hint = busy, None
+            except Unreachable as unreachable:
+                self._note_silence(target)
+                refusal, hint = unreachable, None
+            except OutcomeUnknown:
+                self._note_silence(target)
+                raise
+
+    async def one(self, group: GroupId, plan: bytes, deadline: Deadline) -> None:
+        """Like `leader` for a single plan, which may share a call with others, but raise its error."""
+        (outcome,) = await self.leader(group, (plan,), deadline, may_share=True)
+        if outcome is not None:
+            raise outcome
+
+    async def retry_while_moving(self, attempt: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
+        """Repeat an attempt while it raises `SlotMoving`, which means that it had no effect.
+
+        Each attempt must look up the group again, because the slot may have moved.
+        """
+        purge_waits = 0
+        while True:
+            try:
+                return await attempt()
+            except SlotMoving as moving:
+                now_ms = self._context.clock.now_ms()
+                left_ms = deadline.left_ms(now_ms)
+                if left_ms <= RETRY_MS:
+                    raise type(moving)(f"{moving.message}; no retry succeeded in time; it had no effect") from moving
+                # A fence lasts only milliseconds, so its pauses never grow. A purge lasts as long as a group is down.
+                pause_ms = RETRY_MS
+                if isinstance(moving, PurgeUnfinished):
+                    pause_ms = backoff_ms(purge_waits, RETRY_MS, PURGE_RETRY_MAX_MS)
+                    purge_waits += 1
+                await pause(Deadline(now_ms + min(pause_ms, left_ms - RETRY_MS)))
+
+    async def _propose(
+        self, target: NodeId, group: GroupId, plans: Sequence[bytes], deadline: Deadline, *, may_share: bool
+    ) -> list[Outcome]:
+        context = self._context
+        if target == context.me.identifier:
+            member = self._local(group)
+            if member is None:
+                raise NotLeader(f"this node is not a member of group {group}", None)
+            return await member.execute(plans, deadline)
+        node = context.address_book.find(target)
+        if node is None:
+            raise NotLeader(f"the address of node {target} is not known here", None)
+        if may_share and len(plans) == 1:
+            return [await self._forwarder.propose(node, group, plans[0], deadline)]
+        return await context.peers.propose(node, group, plans, deadline.left_ms(context.clock.now_ms()))
+
+    def _next_target(self, group: GroupId, hint: NodeId | None, asked: set[NodeId]) -> NodeId | None:
+        """The next member to ask: the hinted leader, the one known here, then all others. Each only once per round.
+
+        A node outside the group knows no leader. It asks the last one first, and silent members last, because a call to
+        a machine without power fails only after seconds.
+        """
+        if hint is not None and hint not in asked:
+            return hint
+        own = self._local(group)
+        leader = None if own is None else own.leader
+        if leader is not None and leader not in asked:
+            return leader
+        last_leader = self._leaders.get(group)
+        left = (node.identifier for node in self._members_of(group) if node.identifier not in asked)
+        return min(left, key=lambda member: (self._is_silent(member), member != last_leader), default=None)
+
+    def _note_silence(self, member: NodeId) -> None:
+        self._silent_until_ms[member] = self._context.clock.now_ms() + SILENT_MS
+
+    def _is_silent(self, member: NodeId) -> bool:
+        until_ms = self._silent_until_ms.get(member)
+        return until_ms is not None and self._context.clock.now_ms() < until_ms
+
+    async def _pause_before_round(
+        self, group: GroupId, deadline: Deadline, refusal: ClusterError | None, rounds: int
+    ) -> None:
+        now_ms = self._context.clock.now_ms()
+        left_ms = deadline.left_ms(now_ms)
+        if left_ms <= RETRY_MS:
+            name = "the meta group" if group == META_GROUP else f"the data group of header {group}"
+            reason = f"no leader of {name} was found in time; the call had no effect ({refusal})"
+            if self._is_leaving(self._context.me.identifier):
+                raise ReadOnly(f"this node is leaving the cluster: {reason}")
+            raise NoLeader(reason)
+        longest_ms = self._context.settings.election_timeout_min_ms // 6
+        pause_ms = backoff_ms(max(0, rounds - QUICK_ROUNDS), RETRY_MS, longest_ms)
+        await pause(Deadline(now_ms + min(pause_ms, left_ms - RETRY_MS)))

@@ -1,0 +1,94 @@
+"""The calls that a node can make to another one. `services/peers/calls.py` implements them."""
+
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from iotdb_cluster.cluster.raft.messages import Answer, Message
+from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.types.history import CommittedHistory
+from iotdb_cluster.types.identity import GroupId, LogIndex, Node
+from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.links import Links
+
+# Answers to `addNode` and `removeNode` (docs/internals/wire/cluster.md).
+AGREE = -1
+REJECT = -3
+PARTITION_TABLE_UNAVAILABLE = -4
+IDENTIFIER_CONFLICT = -5
+CLUSTER_TOO_SMALL = -9
+ASK_AGAIN = -10
+
+
+class Peers(Protocol):
+    """Thread-safe. Every call reaches the intended node or fails, because nodes prove their identity.
+
+    Methods with `on_done` return at once. They call it exactly once, in any thread.
+    """
+
+    def send_message(
+        self, to: Node, group: GroupId, message: Message, on_done: Callable[[Answer | None], None]
+    ) -> None:
+        """Send a message of the Raft core. `on_done` gets the answer, or None if there is none."""
+
+    def send_snapshot(self, to: Node, group: GroupId, data: bytes, on_done: Callable[[Exception | None], None]) -> None:
+        """Send a snapshot. `on_done` gets None once it is installed, or the error."""
+
+    def report(self, leader: Node, plans: Sequence[bytes]) -> None:
+        """Send plans to the leader of the meta group, without waiting. Lost ones are reported again later."""
+
+    def tell_removed(self, node: Node, on_told: Callable[[], None]) -> None:
+        """Tell a node that it was removed from the cluster."""
+
+    def tell_nearly_full(self, leader: Node, group: GroupId) -> None:
+        """Tell the leader of a group that this node's disk is nearly full."""
+
+    def ask_history(self, to: Node, group: GroupId, on_done: Callable[[CommittedHistory | None], object]) -> None:
+        """Ask what a node has committed in a data group. `on_done` gets None if it does not answer."""
+
+    def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
+        """Call both ports of a node. `on_done` gets its links, or None unless both answer."""
+
+    async def propose(self, to: Node, group: GroupId, plans: Sequence[bytes], timeout_ms: int) -> list[Outcome]:
+        """Ask a member to propose plans. It does not forward them.
+
+        `NotLeader` and `Unreachable` mean that they had no effect, `OutcomeUnknown` that they may have.
+        """
+
+    async def read_index(self, to: Node, group: GroupId, timeout_ms: int) -> LogIndex | None:
+        """The index that a read must wait for to be linearizable; None if that node does not lead the group."""
+
+    async def read_file(
+        self, source: Node, group: GroupId, path: str, offset: int, length: int, timeout_ms: int
+    ) -> bytes:
+        """Read a part of an offered file; empty at its end."""
+
+    async def offer_store(
+        self, source: Node, group: GroupId, at_least: LogIndex, committed: CommittedHistory | None = None
+    ) -> bytes:
+        """Ask a member to offer all its files of a group, up to entry `at_least` or later.
+
+        `committed` is what this node has committed there. The member may not know that yet.
+        """
+
+    async def pull_move(
+        self, source: Node, group: GroupId, move: int, timeout_ms: int, *, fenced: bool, digest: bytes | None = None
+    ) -> tuple[bytes, tuple[str, ...]]:
+        """The content of a slot move, and the path of each of its files on the other node.
+
+        With `digest`, the content is that of one install entry in the other node's log.
+        """
+
+    async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
+        """Ask who answers on a meta port. Works even if that node refuses us."""
+
+    async def confirmed_members(self, of: Node, timeout_ms: int) -> tuple[Node, ...]:
+        """The current members of the cluster of a node, which may be another cluster.
+
+        Raises `RequestError` unless a majority of that cluster has just confirmed its leader.
+        """
+
+    async def find_place(self, seed: Node, new: Introduction) -> range:
+        """Ask a node of the cluster for the identifiers that suit the zone of a new node. Needs `Feature.ZONES`."""
+
+    async def add_node(self, seed: Node, new: Node) -> tuple[int, bytes | None]:
+        """Ask a node of the cluster to add `new`. Return the interface's answer, and the partition table on success."""

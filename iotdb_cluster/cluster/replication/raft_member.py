@@ -1,0 +1,359 @@
+"""A member of a Raft group: connects the core with the runtime, the peers and the waiting callers."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from typing import assert_never
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.raft import effects as fx
+from iotdb_cluster.cluster.raft.core import Raft
+from iotdb_cluster.cluster.raft.events import Answered, CallFailed, Event, ReadIndex, Received
+from iotdb_cluster.cluster.raft.messages import Answer, Message
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.waiting import (
+    NotLeader,
+    Outcome,
+    Proposal,
+    ProposalBatch,
+    WaitingProposals,
+    WaitingReads,
+    has_left,
+    refuse,
+)
+from iotdb_cluster.errors import OutcomeUnknown, RequestError, UnfitReplica
+from iotdb_cluster.pending import Pending, backoff_ms, pause
+from iotdb_cluster.types.entries import Entry, Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.history import history_up_to
+from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId, LogIndex, Node, NodeId
+
+log = structlog.get_logger()
+
+NEVER_MS = 1 << 62
+RETRY_MS = 20
+"""First pause before a read looks for the leader again. Later pauses are longer."""
+
+
+class RaftMember(ABC):
+    """Base class of the members of the meta group and of data groups.
+
+    The Thrift service `RaftService` reaches a member through its handler, `services.peers.raft.RaftService`.
+    Coroutines may run in any thread. Everything else runs in a turn.
+    """
+
+    def __init__(self, context: Context, group: GroupId, header: Node | None, raft: Raft) -> None:
+        self.context = context
+        self.group = group
+        self.header = header
+        self.raft = raft
+        self.applied = raft.log.snapshot
+        self._waiting = WaitingProposals()
+        self._reads = WaitingReads()
+        self._queued_events: list[Event] | None = None
+        """None unless the member is suspended."""
+        self.is_closed = False
+        """True once the replica was dropped. Other threads may still have a reference to this object."""
+        self.next_deadline_ms = raft.next_deadline_ms
+        self.should_batch = False
+        self.regressed_at_ms: Mapping[NodeId, int] = {}
+        """When this member, as a leader, last found each peer regressed. It is replaced, so any thread may read it."""
+        self.diverged_at_ms: Mapping[NodeId, int] = {}
+        """The same for diverged peers. Both are kept for reports, because such a peer exits and cannot be asked."""
+        self._leads_alone = False
+        self._log = log.bind(group="meta" if group == META_GROUP else group)
+        self._note_history(raft.log.snapshot.index)  # the start may have shortened the log
+
+    # ---- the state machine ----
+    @abstractmethod
+    def apply_entry(self, entry: Entry) -> Outcome:
+        """Apply a committed entry. The outcome may depend only on this group's log, so that all replicas agree."""
+
+    @abstractmethod
+    def send_snapshot(self, to: Node, at_least: LogIndex) -> None:
+        """Send a snapshot that reaches at least `at_least`, then post `SnapshotSent`."""
+
+    def role_changed(self, change: fx.RoleChanged) -> None:  # noqa: B027 - nothing to do is a good default
+        """Role, term or leader has changed."""
+
+    def after_apply(self) -> None:  # noqa: B027 - as above
+        """Called once after all entries of a step were applied."""
+
+    def after_turn(self, now_ms: int) -> None:  # noqa: B027 - as above
+        """Flush the state and compact the log if they have grown too large."""
+
+    def entries_saved(self, entries: Sequence[Entry]) -> None:  # noqa: B027 - as above
+        """Entries were added to the log, committed or not."""
+
+    # -- stepping ----------------------------------------------------------------------------------------------------
+
+    @property
+    def leader(self) -> NodeId | None:
+        """The leader of the group, as far as this member knows."""
+        return self.raft.leader
+
+    @property
+    def has_waiting_proposals(self) -> bool:
+        """True while callers wait for the outcome of entries that this member has appended."""
+        return len(self._waiting) > 0
+
+    def step_all(self, events: Sequence[Event], now_ms: int) -> None:
+        """Step the core and carry out its effects. While the member is suspended, queue the events."""
+        if self.is_closed:
+            refuse(events, self.group)
+            return
+        if self._queued_events is not None:
+            self._queued_events.extend(events)
+            return
+        if not self.raft.checks_logs and supports(self.context.runtime.journal.format, Feature.LOG_CHECKS):
+            self.raft.begin_log_checks()
+        try:
+            effects = self.raft.step_all(events, now_ms)
+        except UnfitReplica as error:
+            error.group = self.group
+            raise
+        for effect in effects:
+            self._carry_out(effect)
+        self._note_step_result()
+
+    def check_snapshot(self, last: EntryId) -> None:
+        """Call this before a snapshot replaces the state machine. Raises `EntriesContradicted`."""
+        try:
+            self.raft.check_snapshot(last)
+        except UnfitReplica as error:
+            error.group = self.group
+            raise
+
+    def _note_history(self, upto: LogIndex) -> None:
+        self.context.runtime.journal.note_history(self.group, history_up_to(self.raft.log.history, upto))
+
+    def _note_step_result(self) -> None:
+        """Cache the values that every turn and every read needs. Only a step can change them."""
+        is_stepping = self._queued_events is None
+        self.next_deadline_ms = self.raft.next_deadline_ms if is_stepping else NEVER_MS
+        self.should_batch = is_stepping and not self.is_closed and self.raft.is_busy_appending
+        self._leads_alone = is_stepping and self.raft.leads_alone
+
+    def suspend(self) -> None:
+        """Queue all events until `resume`, because the state machine is being replaced."""
+        self._queued_events = []
+        self._note_step_result()
+
+    def resume(self, first: Event | None = None) -> None:
+        """Step `first`, then all queued events."""
+        queued, self._queued_events = self._queued_events or [], None
+        if first is not None:
+            self.step(first)
+        self.step_all(queued, self.context.clock.now_ms())
+
+    def close(self) -> None:
+        """The replica was dropped. Fail all waiting callers."""
+        self.is_closed = True
+        self._note_step_result()
+        gone = OutcomeUnknown("this node left the group: the call may or may not take effect")
+        self._waiting.fail_all(gone)
+        self._reads.fail_all(gone)
+        refuse(self._queued_events or (), self.group)
+
+    def step(self, event: Event) -> None:
+        """Step one event now; only in a turn."""
+        self.context.runtime.assert_in_turn()
+        self.step_all((event,), self.context.clock.now_ms())
+
+    def _carry_out(self, effect: fx.Effect) -> None:
+        runtime = self.context.runtime
+        match effect:
+            case fx.Send():
+                if effect.durable:
+                    runtime.after_sync(lambda: self._send(effect.to, effect.message))
+                else:
+                    self._send(effect.to, effect.message)
+            case fx.Reply():
+                token, answer = effect.token, effect.answer
+                assert isinstance(token, Pending)
+                if effect.durable:
+                    runtime.after_sync(lambda: token.resolve(answer))
+                else:
+                    token.resolve(answer)
+            case fx.Committed():
+                runtime.journal.note_commit(self.group, effect.entries[-1].index)
+                self._apply(effect.entries)
+            case fx.SaveEntries():
+                runtime.journal.save_entries(self.group, effect.entries)
+                runtime.entries_saved(self.group, effect.entries[-1].id)
+                self.entries_saved(effect.entries)
+            case fx.Accepted():
+                assert isinstance(effect.token, ProposalBatch)
+                self._waiting.accepted(effect.token, effect.ids)
+            case fx.SaveHardState():
+                runtime.journal.save_hard_state(self.group, effect.hard_state)
+                # A candidate's own vote counts only once it is durable.
+                runtime.entries_saved(self.group, self.raft.last_id)
+            case fx.SaveSnapshotPoint():
+                runtime.journal.save_snapshot_point(self.group, effect.last, effect.membership, effect.drop_log)
+                self._note_history(effect.last.index)
+            case fx.Refused():
+                self._refused(effect)
+            case fx.ReadConfirmed():
+                assert isinstance(effect.token, Pending)
+                effect.token.resolve(effect.index)
+            case fx.RoleChanged():
+                self._log.info("role_changed", role=effect.role.value, term=effect.term, leader=effect.leader)
+                self.role_changed(effect)
+            case fx.SendSnapshot():
+                self._send_snapshot(effect)
+            case fx.PeerRegressed():
+                if not effect.is_refilled:
+                    self.regressed_at_ms = {**self.regressed_at_ms, effect.peer: self.context.clock.now_ms()}
+                remedy = "it gets the entries again" if effect.is_refilled else "run 'iotdb-cluster rejoin' there"
+                self._log.error(
+                    "peer_regressed",
+                    peer=effect.peer,
+                    acknowledged=effect.acknowledged,
+                    found=effect.found,
+                    way_out=f"its directory is an old copy: {remedy}",
+                )
+            case fx.PeerDiverged():
+                self.diverged_at_ms = {**self.diverged_at_ms, effect.peer: self.context.clock.now_ms()}
+                self._log.error(
+                    "peer_diverged",
+                    peer=effect.peer,
+                    way_out="it has committed entries that this group has lost: save them by 'backup --from-dir' there",
+                )
+            case _:
+                assert_never(effect)
+
+    def _apply(self, entries: Sequence[Entry]) -> None:
+        done: list[Proposal] = []
+        for entry in entries:
+            outcome = self.apply_entry(entry)
+            # After a restart, entries are replayed that the files already contain.
+            self.applied = max(self.applied, entry.id)
+            proposal = self._waiting.applied(entry, outcome)
+            if proposal is not None:
+                done.append(proposal)
+        if done:
+            self.context.runtime.answer_after_turn(self.group, done, is_alone=self._leads_alone)
+        self._reads.applied(self.applied.index)
+        self.after_apply()
+
+    def _refused(self, effect: fx.Refused) -> None:
+        error = NotLeader(f"{effect.reason.value}; leader: {effect.leader}", effect.leader)
+        if isinstance(effect.token, ProposalBatch):
+            effect.token.fail(error)
+        else:
+            assert isinstance(effect.token, Pending)
+            effect.token.fail(error)
+
+    def _send(self, to: NodeId, message: Message) -> None:
+        node = self.context.address_book.find(to)
+        if node is None:
+            self.context.runtime.post(self.group, CallFailed(to, message))
+            return
+
+        def done(answer: Answer | None) -> None:
+            event = CallFailed(to, message) if answer is None else Answered(to, message, answer)
+            self.context.runtime.post_late(self.group, event, lambda: self.raft.awaits(event))
+
+        self.context.peers.send_message(node, self.group, message, done)
+
+    def _send_snapshot(self, effect: fx.SendSnapshot) -> None:
+        node = self.context.address_book.find(effect.to)
+        if node is not None:
+            self.send_snapshot(node, effect.at_least)
+
+    def snapshot_installed(self, last: EntryId) -> None:
+        """A snapshot replaced the state up to `last`. The outcome of waiting proposals up to there is unknown."""
+        self.applied = last
+        self._waiting.skipped_to(last.index)
+        self._reads.applied(last.index)
+
+    # ---- calls ----
+    async def receive(self, message: Message) -> Answer:
+        """Process another member's request. The answer waits until everything it promises is durable."""
+        token: Pending[Answer] = Pending()
+        self.context.runtime.post(self.group, Received(message, token))
+        return await token.within(self._raft_deadline())
+
+    async def propose(
+        self, payloads: Sequence[Payload], deadline: Deadline, plans: Sequence[object | None] | None = None
+    ) -> list[Outcome]:
+        """Append `payloads` one after the other and wait until they are applied.
+
+        `NotLeader` means that nothing was appended, `OutcomeUnknown` that it may still take effect.
+        """
+        proposal = Proposal(tuple(payloads), tuple(plans) if plans is not None else (None,) * len(payloads))
+        self.context.runtime.propose(self.group, proposal)
+        return await self.outcomes_of(proposal, deadline)
+
+    @staticmethod
+    async def outcomes_of(proposal: Proposal, deadline: Deadline) -> list[Outcome]:
+        return await proposal.pending.within(deadline, OutcomeUnknown("not applied in time; it may still take effect"))
+
+    async def read_index(self, deadline: Deadline) -> LogIndex:
+        """The index that a local read must wait for to be linearizable. Asks the leader if necessary."""
+        attempt = 0
+        while True:
+            if self.is_closed:
+                raise has_left(self.group)
+            if self._leads_alone:
+                # The core would answer the same, but only after the current turn, which may wait for the disk.
+                return self.raft.commit_index
+            # A follower needs no turn to ask its leader. The leader's answer holds even if this member lags.
+            leader = self.raft.leader
+            if leader in (None, self.raft.me):
+                try:
+                    return await self.local_read_index(deadline)
+                except NotLeader as refusal:
+                    leader = refusal.leader
+            index = await self._ask_leader(leader, deadline)
+            if index is not None:
+                return index
+            await self._pause_before_retry(attempt, deadline)
+            attempt += 1
+
+    async def wait_applied(self, index: LogIndex, deadline: Deadline) -> None:
+        if self.applied.index >= index:
+            return
+        pending: Pending[LogIndex] = Pending()
+        self.context.runtime.call_soon(lambda: self._await_applied(index, pending))
+        await pending.within(deadline, OutcomeUnknown(f"entry {index} was not applied here in time"))
+
+    def _await_applied(self, index: LogIndex, pending: Pending[LogIndex]) -> None:
+        if self.is_closed:
+            pending.fail(OutcomeUnknown("this node left the group"))
+        else:
+            self._reads.add(index, self.applied.index, pending)
+
+    async def _ask_leader(self, identifier: NodeId | None, deadline: Deadline) -> LogIndex | None:
+        leader = None if identifier is None else self.context.address_book.find(identifier)
+        if leader is None or leader.identifier == self.context.me.identifier:
+            return None
+        left_ms = deadline.left_ms(self.context.clock.now_ms())
+        # A leader whose machine is off never responds. Give up early, and ask its successor.
+        limit_ms = min(left_ms, self.context.settings.raft_call_timeout_ms)
+        try:
+            return await self.context.peers.read_index(leader, self.group, limit_ms)
+        except RequestError as error:
+            self._log.debug("read_index_failed", leader=str(leader), error=str(error))
+            return None
+
+    async def local_read_index(self, deadline: Deadline) -> LogIndex:
+        """Like `read_index`, but raises `NotLeader` if this member does not lead."""
+        token: Pending[LogIndex] = Pending()
+        self.context.runtime.post(self.group, ReadIndex(token))
+        return await token.within(deadline)
+
+    async def _pause_before_retry(self, attempt: int, deadline: Deadline) -> None:
+        now_ms = self.context.clock.now_ms()
+        left_ms = deadline.left_ms(now_ms)
+        if self.context.is_closing:
+            raise NotLeader(f"this node stops, and no leader of group {self.group} has answered", None)
+        if left_ms <= RETRY_MS:
+            raise NotLeader(f"no leader of group {self.group} answered in time", None)
+        pause_ms = backoff_ms(attempt, RETRY_MS, self.context.settings.election_timeout_min_ms // 6)
+        await pause(Deadline(now_ms + min(pause_ms, left_ms - RETRY_MS)))
+
+    def _raft_deadline(self) -> Deadline:
+        return Deadline.after(self.context.clock, self.context.settings.raft_call_timeout_ms)

@@ -1,0 +1,279 @@
+"""Steps all groups of a node in turns.
+
+A turn steps all waiting events, sends what need not be durable, and writes and syncs once for all groups. Only then
+does it release the effects that depend on the sync. The runtime has no thread: any thread may call `turn`, one at a
+time.
+"""
+
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from operator import attrgetter
+from typing import Protocol, TypeVar
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.cluster.raft.events import Event, Persisted, Propose, ReadIndex, Tick
+from iotdb_cluster.cluster.replication.batching import ProposalBatcher
+from iotdb_cluster.cluster.replication.sync_times import SyncTimes
+from iotdb_cluster.cluster.replication.waiting import Proposal, has_left, refuse
+from iotdb_cluster.errors import NoReplica, RequestError
+from iotdb_cluster.pending import Pending
+from iotdb_cluster.storage.logstore.journal import Journal
+from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId
+from iotdb_cluster.types.old_wording import NOT_A_MEMBER
+
+T = TypeVar("T")
+
+BEFORE_FIRST_TURN = 0
+"""The value of `_turn_thread` before any thread has taken a turn."""
+
+TIDY_INTERVAL_MS = 100
+IDLE_MS = 1_000
+"""Longest sleep of a runtime without groups."""
+
+_DEADLINE_OF = attrgetter("next_deadline_ms")
+
+
+class Steppable(Protocol):
+    group: GroupId
+
+    @property
+    def next_deadline_ms(self) -> int:
+        """The latest time for the next `Tick`."""
+
+    @property
+    def should_batch(self) -> bool:
+        """True while an append call runs. New proposals could not be sent yet, so they should gather in a batch."""
+
+    def step_all(self, events: Sequence[Event], now_ms: int) -> None:
+        """Step the core and carry out its effects. Those that need a sync go to `Runtime.after_sync`."""
+
+    def after_turn(self, now_ms: int) -> None:
+        """Flush the state and compact the log if they have grown too large."""
+
+
+class Runtime:
+    """Only `post`, `propose` and `call_soon` may be called outside of a turn."""
+
+    def __init__(
+        self, *, clock: Clock, journal: Journal, wake: Callable[[], None], turn_max_events: int = 4_096
+    ) -> None:
+        self._clock = clock
+        self.journal = journal
+        self.sync_times = SyncTimes(clock)
+        self._wake = wake
+        self._turn_max_events = turn_max_events
+        self._inbox: deque[tuple[GroupId, Event] | Callable[[], object]] = deque()
+        self._late: deque[tuple[GroupId, Event, Callable[[], bool]]] = deque()
+        """The events of `post_late`, each with its `is_awaited`. They cause no turn while that returns False."""
+        self._members: dict[GroupId, Steppable] = {}
+        self._ordered: tuple[Steppable, ...] = ()
+        self._stepped: set[GroupId] = set()
+        self._did_work = False
+        self._after_sync: list[Callable[[], object]] = []
+        self._after_turn: list[Callable[[int], None]] = []
+        self._saved: dict[GroupId, EntryId] = {}
+        self._tidy_at_ms = 0
+        self._turn_thread: int | None = BEFORE_FIRST_TURN
+        """The thread that takes a turn now; None between turns."""
+        self._batcher = ProposalBatcher()
+        self._applied: list[Proposal] = []
+        """The proposals that were applied in this turn. Their callers are answered at its end."""
+
+    # ---- any thread ----
+
+    def post(self, group: GroupId, event: Event) -> None:
+        """Step `event` in the next turn. If the group is gone by then, refuse it."""
+        self._inbox.append((group, event))
+        self._wake()
+
+    def post_late(self, group: GroupId, event: Event, is_awaited: Callable[[], bool]) -> None:
+        """Like `post`, but cause no turn unless `is_awaited()`. The next turn steps the event, whatever causes it."""
+        self._late.append((group, event, is_awaited))
+        # A concurrent turn may make the event awaited. No wake-up is lost: if that turn still runs, it checks `backlog`
+        # at its end and finds the event. If it has ended, `is_awaited` returns True here.
+        if is_awaited():
+            self._wake()
+
+    def propose(self, group: GroupId, proposal: Proposal) -> None:
+        """Propose together with other proposals, as soon as the group can take them."""
+        if self._batcher.add(group, proposal):
+            self._wake()
+
+    def call_soon(self, work: Callable[[], object]) -> None:
+        """Run `work` in the next turn, before the events that are posted after it."""
+        self._inbox.append(work)
+        self._wake()
+
+    def run_in_turn(self, work: Callable[[], T]) -> Pending[T]:
+        """Like `call_soon`, but return the result of `work`, or its `RequestError`."""
+        result: Pending[T] = Pending()
+
+        def run() -> None:
+            try:
+                result.resolve(work())
+            except RequestError as error:
+                result.fail(error)
+
+        self.call_soon(run)
+        return result
+
+    @property
+    def backlog(self) -> bool:
+        """True if something waits for the next turn."""
+        if self._inbox or self._batcher.is_due:
+            return True
+        return bool(self._late) and any(is_awaited() for _, _, is_awaited in tuple(self._late))
+
+    # ---- only in a turn ----
+
+    def assert_in_turn(self) -> None:
+        """Fail if another thread may be taking a turn now. Before the first turn there is none."""
+        is_alone = self._turn_thread in (threading.get_ident(), BEFORE_FIRST_TURN)
+        assert is_alone, "this may only happen in a turn: use `call_soon`"
+
+    def add(self, member: Steppable) -> None:
+        self.assert_in_turn()
+        self._members[member.group] = member
+        self._ordered = tuple(self._members[group] for group in sorted(self._members))
+
+    def remove(self, group: GroupId) -> None:
+        """Remove a member and drop the events that wait for it."""
+        self.assert_in_turn()
+        self._members.pop(group, None)
+        self._saved.pop(group, None)
+        waiting = self._batcher.forget(group)
+        if waiting is not None:
+            waiting.fail(has_left(group))
+        self._ordered = tuple(self._members[each] for each in sorted(self._members))
+
+    def members(self) -> tuple[Steppable, ...]:
+        """All members by group; the meta group's is the last."""
+        return self._ordered
+
+    def after_turns(self, look: Callable[[int], None]) -> None:
+        """Call `look(now_ms)` at the end of every turn."""
+        self._after_turn.append(look)
+
+    def after_sync(self, act: Callable[[], object]) -> None:
+        """Call `act` once everything saved so far is durable."""
+        self._after_sync.append(act)
+
+    def answer_after_turn(self, group: GroupId, done: Sequence[Proposal], *, is_alone: bool = False) -> None:
+        """Answer the callers of applied proposals, but only at the end of the turn.
+
+        A thread that is woken earlier would sleep again at once, because the turn has the interpreter lock.
+        """
+        self._applied += done
+        self._batcher.answered(group, done, self._clock.now_ms(), is_alone=is_alone)
+
+    def entries_saved(self, group: GroupId, last: EntryId) -> None:
+        """The member saved entries up to `last`. After the sync it gets `Persisted`."""
+        self._saved[group] = last
+
+    def turn(self) -> int:
+        """Do everything that is due. Return the milliseconds until the next turn.
+
+        A `Fault` means that the node must stop. Effects that depend on the failed write are never released.
+        """
+        self._turn_thread = threading.get_ident()
+        now_ms = self._clock.now_ms()
+        self._take(now_ms)
+        for member in self._ordered:
+            if member.next_deadline_ms <= now_ms:
+                member.step_all((Tick(),), now_ms)
+                self._stepped.add(member.group)
+        self._sync(now_ms)
+        for member in self._take_stepped():
+            member.after_turn(now_ms)
+        for look in self._after_turn:
+            look(now_ms)
+        self._sync(now_ms)
+        self._turn_thread = None
+        applied, self._applied = self._applied, []
+        for proposal in applied:
+            proposal.answer()
+        more_to_do = self._tidy(now_ms)
+        now_ms = self._clock.now_ms()
+        batch_due_ms = self._batcher.hold([member.group for member in self._ordered if member.should_batch], now_ms)
+        if more_to_do or self.backlog:
+            return 0
+        due_ms: int = min(map(_DEADLINE_OF, self._ordered), default=now_ms + IDLE_MS)
+        if batch_due_ms is not None:
+            due_ms = min(due_ms, batch_due_ms)
+        return max(0, due_ms - now_ms)
+
+    def _take_stepped(self) -> tuple[Steppable, ...]:
+        """Members with changes in this turn. Functions of `call_soon` may have changed any of them."""
+        if self._did_work:
+            self._did_work = False
+            self._stepped.clear()
+            return self._ordered
+        if not self._stepped:
+            return ()
+        stepped, self._stepped = self._stepped, set()
+        return tuple([member for member in self._ordered if member.group in stepped])
+
+    def _tidy(self, now_ms: int) -> bool:
+        """Maintain the log from time to time. True if it needs another turn now."""
+        if now_ms < self._tidy_at_ms:
+            return False
+        more_to_do = self.sync_times.measure(lambda: self.journal.maintain(now_ms), is_sync=False)
+        self._tidy_at_ms = now_ms if more_to_do else now_ms + TIDY_INTERVAL_MS
+        return more_to_do
+
+    def _take(self, now_ms: int) -> None:
+        """Step all waiting events, grouped by member, so that their effects share writes and calls."""
+        events: dict[GroupId, list[Event]] = {}
+        self._batcher.collect()
+        while self._late:
+            group, event, _ = self._late.popleft()
+            events.setdefault(group, []).append(event)
+        for _ in range(min(len(self._inbox), self._turn_max_events)):
+            item = self._inbox.popleft()
+            if not isinstance(item, tuple):
+                item()
+                self._did_work = True
+                continue
+            group, event = item
+            events.setdefault(group, []).append(event)
+        for group, waiting in events.items():
+            member = self._members.get(group)
+            if member is None:
+                refuse(waiting, group)
+                continue
+            # A read changes nothing, so the member needs no `after_turn`.
+            if not all(type(event) is ReadIndex for event in waiting):
+                self._stepped.add(group)
+            member.step_all(waiting, now_ms)
+        self._propose(now_ms)
+
+    def _propose(self, now_ms: int) -> None:
+        """Step the batches that need not wait any longer."""
+        for group in self._batcher.waiting_groups():
+            member = self._members.get(group)
+            if member is None:
+                self._batcher.take(group, now_ms).fail(has_left(group))
+                self._batcher.forget(group)
+            elif not member.should_batch and not self._batcher.missing(group, now_ms):
+                batch = self._batcher.take(group, now_ms)
+                self._stepped.add(group)
+                member.step_all((Propose(batch, batch.payloads()),), now_ms)
+
+    def _sync(self, now_ms: int) -> None:
+        while self.journal.unsynced_bytes or self._after_sync:
+            if self.journal.unsynced_bytes:
+                self.sync_times.measure(self.journal.sync)
+            released, self._after_sync = self._after_sync, []
+            saved, self._saved = self._saved, {}
+            for act in released:
+                act()
+            for group in sorted(saved):
+                member = self._members.get(group)
+                if member is not None:
+                    member.step_all((Persisted(saved[group]),), now_ms)
+
+
+def unknown_group(group: GroupId) -> NoReplica:
+    name = "the meta group" if group == META_GROUP else f"the data group of header {group}"
+    return NoReplica(f"{NOT_A_MEMBER} {name}")

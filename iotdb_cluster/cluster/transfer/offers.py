@@ -1,0 +1,149 @@
+"""The files that other nodes may read by `readFile`. A snapshot or a slot move offers them."""
+
+import threading
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from zlib_ng.zlib_ng import crc32
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.errors import FileDamaged, PathNotFound, StorageFailure
+from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
+from iotdb_cluster.types.disk import Disk
+
+OFFER_MAX_COUNT = 64
+"""If there are more offers, the least recently read one ends."""
+
+
+@dataclass(slots=True, eq=False)
+class Offer:
+    """Readable files. Reading any of them extends the offer.
+
+    Invariant: `release` is called once, when the offer has ended and no read of it is running.
+    """
+
+    paths: frozenset[str]
+    release: Callable[[], None]
+    ends_at_ms: int
+    reads: int = 0
+    has_ended: bool = False
+
+
+class OfferedFiles:
+    """Offers end when they are withdrawn, or after `idle_ms` without a read. Thread-safe."""
+
+    def __init__(
+        self,
+        disk: Disk,
+        clock: Clock,
+        idle_ms: int,
+        note_damage: Callable[[str, str], None] = lambda path, why: None,
+        data_file_at: Callable[[str], DataFile | None] = lambda path: None,
+    ) -> None:
+        """`note_damage` is called with the path of a damaged file. `data_file_at` finds the checksums of a path."""
+        self._data_file_at = data_file_at
+        self._note_damage = note_damage
+        self._disk = disk
+        self._clock = clock
+        self._idle_ms = idle_ms
+        self._guard = threading.Lock()
+        self._offers: list[Offer] = []
+
+    def __len__(self) -> int:
+        return len(self._offers)
+
+    def offer(self, paths: Iterable[str], release: Callable[[], None]) -> Offer:
+        """Allow reading these files. `release` is called once after the offer has ended."""
+        self.expire()
+        offer = Offer(frozenset(paths), release, self._clock.now_ms() + self._idle_ms)
+        with self._guard:
+            self._offers.append(offer)
+            evicted = min(self._offers, key=_ends_at_ms) if len(self._offers) > OFFER_MAX_COUNT else None
+        if evicted is not None:
+            self.withdraw(evicted)
+        return offer
+
+    def withdraw(self, offer: Offer) -> None:
+        """End an offer. Repeated calls do nothing."""
+        with self._guard:
+            if offer.has_ended:
+                return
+            offer.has_ended = True
+            self._offers.remove(offer)
+            is_free = offer.reads == 0
+        if is_free:
+            offer.release()
+
+    def expire(self) -> None:
+        now_ms = self._clock.now_ms()
+        with self._guard:
+            ended = [offer for offer in self._offers if offer.ends_at_ms <= now_ms]
+        for offer in ended:
+            self.withdraw(offer)
+
+    def read(self, path: str, offset: int, length: int) -> bytes:
+        """At most `length` bytes from `offset`; empty after the end.
+
+        Raise `PathNotFound` if no offer has the file, and `FileDamaged` if these bytes are damaged.
+        """
+        self.expire()
+        offer = self._acquire(path)
+        try:
+            # Some disks fail when seeking far beyond the end, and a failing disk stops the node.
+            if offset >= self._disk.size(path):
+                return b""
+            chunk = self._disk.read(path, offset, length)
+            self._verify(path, offset, chunk)
+            return chunk
+        except FileNotFoundError as error:
+            raise PathNotFound(f"this node no longer has the replica with the file {path[:200]!r}") from error
+        except StorageFailure as failure:
+            if failure.is_bad_sector:
+                self._note_damage(path, str(failure))
+                raise FileDamaged(f"{path}, offset {offset}: {failure}") from failure
+            raise
+        finally:
+            self._release(offer)
+
+    def _verify(self, path: str, offset: int, chunk: bytes) -> None:
+        """Compare the whole blocks in a chunk with their checksums.
+
+        The caller checks its copy, too, but only this node can repair the file. If it did not notice the damage, it
+        would serve the same bytes until its next check of all files, which may be weeks away.
+        """
+        file = self._data_file_at(path)
+        if file is None:
+            return
+        first = -(-offset // CHECK_BLOCK_BYTES)
+        for number in range(first, len(file.block_checks)):
+            start = number * CHECK_BLOCK_BYTES
+            end = min(start + CHECK_BLOCK_BYTES, file.size)
+            if end > offset + len(chunk):
+                return
+            if crc32(memoryview(chunk)[start - offset : end - offset]) != file.block_checks[number]:
+                why = f"the checksum of bytes {start} to {end} is wrong"
+                self._note_damage(path, why)
+                raise FileDamaged(f"{path}: {why}")
+
+    def _acquire(self, path: str) -> Offer:
+        """Find an offer of this path and keep its files until `_release`."""
+        ends_at_ms = self._clock.now_ms() + self._idle_ms
+        with self._guard:
+            offers = [offer for offer in self._offers if path in offer.paths]
+            for offer in offers:
+                offer.ends_at_ms = ends_at_ms
+            if not offers:
+                raise PathNotFound(f"this node does not offer the file {path[:200]!r}")
+            offers[0].reads += 1
+            return offers[0]
+
+    def _release(self, offer: Offer) -> None:
+        with self._guard:
+            offer.reads -= 1
+            is_free = offer.has_ended and offer.reads == 0
+        if is_free:
+            offer.release()
+
+
+def _ends_at_ms(offer: Offer) -> int:
+    return offer.ends_at_ms

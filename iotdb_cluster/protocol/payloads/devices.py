@@ -1,0 +1,111 @@
+"""The bytes of lists of devices, and of pages of their rows (docs/internals/wire/payloads.md)."""
+
+from itertools import pairwise
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, read_all, text
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, packed, packed_texts
+from iotdb_cluster.storage.columns.device_pages import DevicePage, Devices
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.values import NATIVE, TIME, Values, object_array
+from iotdb_cluster.types.block import Packed
+from iotdb_cluster.types.devices import DeviceKind
+from iotdb_cluster.types.schema import DataType, LogicalType
+
+_ALIGNMENT = 8
+"""Arrays are used in place. Arrow needs their offsets to be multiples of the width of their numbers."""
+
+
+def encode_devices(devices: Devices) -> bytes:
+    def encode_kind(kind: DeviceKind) -> bytes:
+        measurements = each(kind.measurements, lambda pair: text(pair[0]) + i32(pair[1]))
+        return measurements + each(kind.tag_keys, text)
+
+    kinds, paths = each(devices.kinds, encode_kind), text("\n".join(devices.paths))
+    return kinds + paths + devices.kind_of.astype(ENDS).tobytes()
+
+
+def decode_devices(data: bytes) -> Devices:
+    """Raises `MalformedInput`."""
+    return read_all(_read_devices, "devices", data)
+
+
+def _read_devices(reader: PayloadReader) -> Devices:
+    def read_measurement() -> tuple[str, DataType | LogicalType]:
+        name, number = reader.text(), reader.i32()
+        if number >= min(LogicalType):
+            return name, reader.ordinal(LogicalType, number)
+        return name, reader.ordinal(DataType, number)
+
+    kinds = reader.each(lambda: DeviceKind(reader.each(read_measurement, 8), reader.each(reader.text, 4)), 8)
+    lines = reader.text()
+    paths = tuple(lines.split("\n")) if lines else ()
+    kind_of = np.frombuffer(reader.take(ENDS.itemsize * len(paths)), ENDS)
+    if ((kind_of < 0) | (kind_of >= len(kinds))).any():
+        raise MalformedInput(f"devices: a device has none of the {len(kinds)} kinds")
+    return Devices(paths, kinds, kind_of)
+
+
+def encode_page(page: DevicePage) -> bytes:
+    parts: list[Packed] = [i32(len(page.counts)), bytes([page.resume is not None]), i64(page.resume or 0)]
+    parts.append(i32(len(page.columns)))
+    arrays: list[Packed] = [packed(page.counts), packed(page.times)]
+    for (name, data_type), column in page.columns.items():
+        parts.append(text(name) + bytes([data_type, column.valid is not None]))
+        if column.valid is not None:
+            arrays.append(np.packbits(column.valid, bitorder="little").tobytes())
+        arrays.append(packed_texts(column.values.tolist()) if data_type is DataType.TEXT else packed(column.values))
+    size = sum(map(len, parts))
+    for array in arrays:
+        padding = bytes(-size % _ALIGNMENT)
+        parts += (padding, array)
+        size += len(padding) + len(array)
+    return b"".join(parts)
+
+
+def decode_page(data: bytes) -> DevicePage:
+    """Raises `MalformedInput`. Arrays of numbers share the memory of `data`."""
+    return read_all(_read_page, "page of devices", data)
+
+
+def _read_page(reader: PayloadReader) -> DevicePage:
+    def read_head() -> tuple[ColumnKey, bool]:
+        key = reader.text(), reader.ordinal(DataType, reader.u8())
+        return key, reader.boolean()
+
+    devices, has_resume, resume = reader.i32(), reader.boolean(), reader.i64()
+    heads = reader.each(read_head, 6)
+    counts = _read_array(reader, ENDS, devices)
+    if not len(counts) or (counts < 0).any():
+        raise MalformedInput(f"{reader.what}: no device, or one with a negative number of rows")
+    rows = int(counts.sum(dtype=np.int64))
+    times = _read_array(reader, TIME, rows)
+    columns: dict[ColumnKey, Column] = {}
+    for key, has_gaps in heads:
+        valid = None
+        if has_gaps:
+            bits = _read_array(reader, np.dtype(np.uint8), (rows + 7) // 8)
+            valid = np.unpackbits(bits, count=rows, bitorder="little").view(np.bool_)
+        columns[key] = Column(_read_values(reader, key[1], rows), valid)
+    return DevicePage(counts, times, columns, resume if has_resume else None)
+
+
+def _read_values(reader: PayloadReader, data_type: DataType, rows: int) -> Values:
+    if data_type is DataType.BOOLEAN:
+        return _read_array(reader, np.dtype(np.uint8), rows).astype(np.bool_)
+    if data_type is not DataType.TEXT:
+        return _read_array(reader, NATIVE[data_type], rows)
+    bounds = np.append(0, _read_array(reader, ENDS, rows))
+    if (bounds[1:] < bounds[:-1]).any():
+        raise MalformedInput(f"{reader.what}: the strings of a column do not follow each other")
+    content = reader.take(int(bounds[-1]))
+    return object_array([content[begin:end] for begin, end in pairwise(bounds.tolist())])
+
+
+def _read_array(reader: PayloadReader, dtype: np.dtype[Any], count: int) -> NDArray[Any]:
+    reader.view(-reader.at % _ALIGNMENT)
+    return np.frombuffer(reader.view(dtype.itemsize * count), dtype)

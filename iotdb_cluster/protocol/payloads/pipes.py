@@ -1,0 +1,182 @@
+"""The bytes of the calls of a pipe (docs/internals/wire/payloads.md, "Pipes"). Readers raise `MalformedInput`."""
+
+from collections.abc import Sequence
+from hashlib import blake2b
+from itertools import accumulate, chain, pairwise
+
+import numpy as np
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.packed_rows import compressed, encode_names, read_compressed, read_names
+from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text
+from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
+from iotdb_cluster.types.pipes import (
+    SCOPES_MAX,
+    Database,
+    DigestRequest,
+    DigestResponse,
+    ExpiredTimes,
+    PipeSchema,
+    RangeDigest,
+    Removal,
+    Scope,
+    Sender,
+)
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
+
+_CHECKSUM = np.dtype("<u8")
+
+
+def encode_database(database: Database) -> bytes:
+    return text(database.path) + blob(database.id)
+
+
+def read_database(reader: PayloadReader) -> Database:
+    return Database(reader.text(), reader.blob())
+
+
+def encode_sender(sender: Sender) -> bytes:
+    return encode_database(sender.target) + blob(sender.fencing_token)
+
+
+def read_sender(reader: PayloadReader) -> Sender:
+    return Sender(read_database(reader), reader.blob())
+
+
+# -- digests -----------------------------------------------------------------------------------------------------------
+
+
+def encode_digest_request(request: DigestRequest) -> bytes:
+    scopes = compressed(each(request.scopes, _encode_scope))
+    return encode_database(request.database) + scopes + bytes((request.by_series,)) + i64(request.max_points)
+
+
+def read_digest_request(reader: PayloadReader) -> DigestRequest:
+    database = read_database(reader)
+    scopes = read_all(_read_scopes, reader.what, read_compressed(reader))
+    return DigestRequest(database, scopes, reader.boolean(), reader.i64())
+
+
+def _encode_scope(scope: Scope) -> bytes:
+    devices = b"\0" if scope.devices is None else b"\1" + encode_names(scope.devices)
+    return i64(scope.first) + i64(scope.last) + devices
+
+
+def _read_scopes(reader: PayloadReader) -> tuple[Scope, ...]:
+    if not 0 < (count := reader.i32()) <= SCOPES_MAX:
+        raise MalformedInput(f"{reader.what} has {count} scopes, but 1 to {SCOPES_MAX} are allowed")
+    return tuple(
+        [Scope(reader.i64(), reader.i64(), read_names(reader) if reader.boolean() else None) for _ in range(count)]
+    )
+
+
+def encode_digests(response: DigestResponse) -> bytes:
+    head = bytes((response.is_complete,)) + encode_expired(response.deleted) + encode_expired(response.refused)
+    head += each([len(digests) for digests in response.by_scope], i32)
+    if not any(response.by_scope):
+        return head
+    devices, names, points, checksums, firsts, lasts = zip(*chain(*response.by_scope), strict=True)
+    numbers = pack(np.array(numbers, np.int64) for numbers in (points, firsts, lasts))
+    keys = compressed(encode_names(devices) + encode_names(names))
+    return head + keys + np.array(checksums, _CHECKSUM).tobytes() + blob(numbers)
+
+
+def read_digests(reader: PayloadReader) -> DigestResponse:
+    is_complete = reader.boolean()
+    deleted = read_expired(reader)
+    refused = read_expired(reader)
+    counts = reader.each(reader.i32, 4)
+    if min(counts, default=-1) < 0:
+        raise MalformedInput(f"{reader.what} lack a scope, or have a negative count")
+    digests = _read_digest_list(reader, sum(counts)) if any(counts) else ()
+    by_scope = tuple([digests[low:high] for low, high in pairwise(accumulate(counts, initial=0))])
+    return DigestResponse(by_scope, is_complete, deleted, refused)
+
+
+def _read_digest_list(reader: PayloadReader, count: int) -> tuple[RangeDigest, ...]:
+    keys = PayloadReader(read_compressed(reader), reader.what)
+    devices = read_names(keys)
+    names = read_names(keys)
+    if not count == len(devices) == len(names):
+        raise MalformedInput(f"{count} digests have {len(devices)} devices and {len(names)} measurements")
+    checksums = np.frombuffer(reader.take(_CHECKSUM.itemsize * count), _CHECKSUM).tolist()
+    arrays = PackedArrays(reader.blob(), 3)
+    points, firsts, lasts = (arrays.unpack(place, count).tolist() for place in range(3))
+    return tuple(map(RangeDigest, devices, names, points, checksums, firsts, lasts))
+
+
+def encode_expired(times: ExpiredTimes) -> bytes:
+    return encode_path_times(tuple(times.rules.items()))
+
+
+def read_expired(reader: PayloadReader) -> ExpiredTimes:
+    return ExpiredTimes(dict(read_path_times(reader)))
+
+
+# -- the schema --------------------------------------------------------------------------------------------------------
+
+
+def encode_schema(schema: PipeSchema) -> bytes:
+    return compressed(_schema_bytes(schema))
+
+
+def schema_digest(schema: PipeSchema) -> bytes:
+    """Equal for equal schemas, however their devices are ordered and shared."""
+    return blake2b(_schema_bytes(schema), digest_size=16).digest()
+
+
+def read_schema(reader: PayloadReader) -> PipeSchema:
+    return read_all(_read_schema, reader.what, read_compressed(reader))
+
+
+def _schema_bytes(schema: PipeSchema) -> bytes:
+    devices = sorted(schema.devices)
+    # Comparing a tuple visits all its measurements. So each object is looked at once.
+    by_id = {id(schema.devices[device]): schema.devices[device] for device in devices}
+    kinds: dict[tuple[Measurement, ...], int] = {}
+    numbers = {key: kinds.setdefault(own, len(kinds)) for key, own in by_id.items()}
+    parts = (
+        each(kinds, lambda kind: each(kind, _encode_measurement)),
+        encode_names(devices),
+        b"".join([i32(numbers[id(schema.devices[device])]) for device in devices]),
+        each(sorted(schema.tag_keys), lambda entry: text(entry[0]) + each(entry[1], text)),
+    )
+    return b"".join(parts)
+
+
+def _read_schema(reader: PayloadReader) -> PipeSchema:
+    kinds = reader.each(lambda: reader.each(lambda: _read_measurement(reader), 11), 4)
+    devices = read_names(reader)
+    numbers = reader.i32s(len(devices))
+    if not all(0 <= number < len(kinds) for number in numbers):
+        raise MalformedInput(f"{reader.what}: a device has none of the {len(kinds)} kinds")
+    tag_keys = reader.each(lambda: (reader.text(), reader.each(reader.text, 4)), 8)
+    return PipeSchema({device: kinds[number] for device, number in zip(devices, numbers, strict=True)}, tag_keys)
+
+
+def _encode_measurement(one: Measurement) -> bytes:
+    props = each(one.props, lambda pair: text(pair[0]) + text(pair[1]))
+    return text(one.name) + bytes((one.data_type, one.encoding, one.compression)) + props
+
+
+def _read_measurement(reader: PayloadReader) -> Measurement:
+    name = reader.text()
+    data_type = reader.ordinal(DataType, reader.u8())
+    encoding = reader.ordinal(Encoding, reader.u8())
+    compression = reader.ordinal(Compression, reader.u8())
+    return Measurement(name, data_type, encoding, compression, reader.each(lambda: (reader.text(), reader.text()), 8))
+
+
+# -- removals ----------------------------------------------------------------------------------------------------------
+
+
+def encode_removals(removals: Sequence[Removal]) -> bytes:
+    return compressed(each(removals, lambda one: text(one.device) + text(one.name) + i64(one.first) + i64(one.last)))
+
+
+def read_removals(reader: PayloadReader) -> tuple[Removal, ...]:
+    def read(inner: PayloadReader) -> tuple[Removal, ...]:
+        return inner.each(lambda: Removal(inner.text(), inner.text(), inner.i64(), inner.i64()), 24)
+
+    return read_all(read, reader.what, read_compressed(reader))

@@ -1,0 +1,93 @@
+"""Both sides of a connection prove that they know the cluster's secret, without sending it.
+
+The caller sends `hello` with a random nonce. The listener answers with its own nonce and an HMAC over both. The caller
+checks it and answers with a second HMAC. Each HMAC covers both nonces, the side and the node. So it is useless on other
+connections, and for anybody else.
+
+This keeps out callers without the secret. Only TLS protects from attackers who read or modify the traffic.
+"""
+
+import hashlib
+import hmac
+import secrets
+from dataclasses import dataclass
+from enum import Enum
+
+from iotdb_cluster.errors import NotAuthenticated
+from iotdb_cluster.protocol.rpc import nodes
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.introduction import Introduction
+
+NONCE_BYTES = 32
+
+OTHER_SECRET = (
+    "the two sides have different values of cluster_secret. All nodes of a cluster need the same one, by "
+    "cluster_secret, cluster_secret_file or IOTDB_CLUSTER_SECRET"
+)
+
+MIXED_WITH_FORMAT_1 = (
+    "one of the two nodes runs the first release (format 1), which cannot run beside later ones. Stop all nodes, "
+    "install the same release everywhere, then start them again"
+)
+"""The cause of a `hello` that cannot be decoded."""
+
+
+class Side(Enum):
+    """The side that gives a proof."""
+
+    CALLER = b"caller"
+    LISTENER = b"listener"
+
+
+def new_nonce() -> bytes:
+    return secrets.token_bytes(NONCE_BYTES)
+
+
+@dataclass(frozen=True, slots=True)
+class Handshake:
+    """The nonces of one connection."""
+
+    secret: bytes
+    caller_nonce: bytes
+    listener_nonce: bytes
+
+    def proof(self, side: Side, node: Node | None) -> bytes:
+        """The proof of one side that it is `node`, or a tool if None."""
+        name = "" if node is None else f"{node.identifier} {node.ip} {node.meta_port} {node.data_port}"
+        message = b"\0".join(
+            (side.value, self.caller_nonce.hex().encode(), self.listener_nonce.hex().encode(), name.encode())
+        )
+        return hmac.new(self.secret, message, hashlib.sha256).digest()
+
+    def is_proof(self, given: bytes, side: Side, node: Node | None) -> bool:
+        """True if the other side's proof is valid."""
+        return hmac.compare_digest(given, self.proof(side, node))
+
+
+class Greeting:
+    """The caller's side: `request` is sent by `hello`, then the proof by `prove`. `own` is None for tools.
+
+    Pass `expected` for a node that an unproven caller has named. Otherwise, a program at that address could pass both
+    proofs on, and so get a proven connection to a real node.
+    """
+
+    def __init__(self, secret: bytes, own: Introduction | None, *, expected: Node | None = None) -> None:
+        self._expected = expected
+        self._secret = secret
+        self._own = own
+        self._nonce = new_nonce()
+
+    def request(self) -> structs.HelloRequest:
+        own = None if self._own is None else nodes.introduction_struct(self._own)
+        return structs.HelloRequest(nonce=self._nonce, introduction=own)
+
+    def accepted(self, answer: structs.HelloAnswer) -> tuple[Introduction, bytes]:
+        """Return who answers, and our proof. Raise `NotAuthenticated` if the listener does not know the secret."""
+        peer = nodes.introduction(answer.introduction)
+        handshake = Handshake(self._secret, self._nonce, answer.nonce)
+        if not handshake.is_proof(answer.proof, Side.LISTENER, peer.node):
+            raise NotAuthenticated(f"{peer.node}: {OTHER_SECRET}")
+        if self._expected not in (None, peer.node):
+            raise NotAuthenticated(f"{peer.node} responds where {self._expected} was expected")
+        return peer, handshake.proof(Side.CALLER, None if self._own is None else self._own.node)

@@ -1,0 +1,205 @@
+"""The only code that reads from a socket of the Thrift ports and the PostgreSQL port, or writes to one.
+
+It also encrypts.
+"""
+
+import fcntl
+import select
+import socket
+import ssl
+import struct
+import termios
+import time
+from contextlib import suppress
+from math import inf
+from typing import Any
+
+from iotdb_cluster.protocol.rpc.patience import Patience
+from iotdb_cluster.tls import ALERT, HANDSHAKE
+from iotdb_cluster.types.disk import Bytes
+
+FIRST_READ_BYTES = 16 * 1024
+"""Most messages are smaller, so one `recv` is enough."""
+
+LARGE_READ_BYTES = 4 * 1024 * 1024
+"""Larger messages are received in parts of this size."""
+
+JOIN_BYTES = 64 * 1024
+"""Smaller messages are copied after their length, so that one system call sends both."""
+
+AT_ONCE = 0.0
+"""A deadline that is always over."""
+
+LOOK_S = 1.0
+"""A thread that waits for a slow transfer looks this often whether it has made progress."""
+
+RECORD_BYTES = 16 * 1024
+"""The most that TLS puts into one record."""
+
+TLS_PART_BYTES = 256 * 1024
+"""TLS gets at most so much at a time, because its buffers never shrink."""
+
+
+class PlainAnswer(OSError):
+    """The other side has answered a handshake in plain text."""
+
+
+class Stream:
+    """A connected socket. One thread at a time uses it; others may call `shut_down` and `has_hung_up`.
+
+    Deadlines are times of `time.monotonic`. An operation that would wait beyond its deadline raises `BlockingIOError`.
+    Other failures are `OSError`s, too. TLS works on buffers in memory, so the socket keeps its flags and timeouts.
+    """
+
+    __slots__ = ("_incoming", "_outgoing", "_timeouts_ms", "_tls", "socket")
+
+    def __init__(self, sock: socket.socket) -> None:
+        self.socket = sock
+        self._timeouts_ms = {socket.SO_RCVTIMEO: 0, socket.SO_SNDTIMEO: 0}
+        self._tls: ssl.SSLObject | None = None
+
+    def tune(self) -> None:
+        """Send small messages immediately, and notice within two minutes if the other machine is gone."""
+        self.socket.settimeout(None)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option, value in (("TCP_KEEPIDLE", 60), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 6)):
+            if hasattr(socket, option):
+                self.socket.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
+
+    def start_tls(self, context: ssl.SSLContext, host: str | None, ends_at_s: float) -> dict[str, Any] | None:
+        """Make the handshake, as the caller of `host` or else as the listener. Returns the other side's certificate."""
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        tls = context.wrap_bio(self._incoming, self._outgoing, server_side=host is None, server_hostname=host)
+        is_first = True
+        while True:
+            try:
+                with suppress(ssl.SSLWantReadError):
+                    tls.do_handshake()
+                    self._tls = tls
+                    return tls.getpeercert()
+            finally:
+                with suppress(OSError):  # the next receive meets it again
+                    self.end_send(self._outgoing.read(), ends_at_s)  # after a failure, this tells the other side why
+            if not (received := self._receive(RECORD_BYTES, ends_at_s)):
+                raise ConnectionAbortedError("the other side closed the connection during the handshake")
+            if is_first and received[:1] not in (HANDSHAKE, ALERT):
+                raise PlainAnswer("this port speaks plain text; see client_tls and peer_tls of the node")
+            is_first = False
+            self._incoming.write(received)
+
+    def receive(self, max_bytes: int, ends_at_s: float = inf, *, expects_all: bool = False) -> bytes:
+        """Receive at most `max_bytes`; empty if the other side has ended. `expects_all` saves system calls."""
+        if self._tls is None:
+            return self._receive(max_bytes, ends_at_s, socket.MSG_WAITALL if expects_all else 0)
+        while (plain := self._decrypt(self._tls, max_bytes)) is None:
+            if not (received := self._receive(min(max_bytes + RECORD_BYTES, TLS_PART_BYTES), ends_at_s)):
+                return b""
+            self._incoming.write(received)
+        return plain
+
+    def peek(self, ends_at_s: float = inf) -> bytes:
+        """The next byte on the socket, which stays there. Empty if the other side has ended."""
+        return self._receive(1, ends_at_s, socket.MSG_PEEK)
+
+    def begin_send(self, prefix: bytes, message: bytes) -> Bytes:
+        """Send what the socket takes without waiting. Return the rest for `end_send`, also after an error."""
+        if self._tls is not None:
+            prefix, message = b"", self._encrypt(self._tls, prefix + message)
+        try:
+            if len(message) > JOIN_BYTES:
+                sent = self.socket.sendmsg((prefix, message), (), socket.MSG_DONTWAIT)
+                if sent >= len(prefix):
+                    return memoryview(message)[sent - len(prefix) :]
+            else:
+                sent = self.socket.send(prefix + message, socket.MSG_DONTWAIT)
+        except OSError:
+            sent = 0  # `end_send` meets it again
+        return b"" if sent == len(prefix) + len(message) else memoryview(prefix + message)[sent:]
+
+    def end_send(self, rest: Bytes, ends_at_s: float) -> None:
+        """Send what `begin_send` has left."""
+        while rest:
+            rest = rest[self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, ends_at_s)) :]
+
+    def end_send_patiently(self, rest: Bytes, patience: Patience) -> None:
+        """As `end_send`, but for as long as the other side keeps taking bytes.
+
+        The kernel wakes a sender only when much of its buffer is free, which can take a minute on a slow link. A new
+        call takes whatever is free.
+        """
+        while rest:
+            look_at_s = min(patience.ends_at_s, time.monotonic() + LOOK_S)
+            try:
+                sent = self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, look_at_s))
+            except BlockingIOError:
+                if patience.is_over:
+                    raise
+            else:
+                patience.count(sent)
+                rest = rest[sent:]
+
+    def unacknowledged_bytes(self) -> int:
+        """How much of what was sent has not reached the other machine yet. 0 if the system does not tell."""
+        try:
+            return int(struct.unpack("i", fcntl.ioctl(self.socket, termios.TIOCOUTQ, bytes(4)))[0])
+        except OSError:
+            return 0
+
+    def linger(self, ends_at_s: float) -> None:
+        """End this side, and discard what still comes. Closing a socket with unread bytes would discard our answer."""
+        self.shut_down(socket.SHUT_WR)
+        with suppress(OSError):
+            while time.monotonic() < ends_at_s and self._receive(1 << 20, ends_at_s):
+                pass
+
+    def has_hung_up(self) -> bool:
+        """True if the other side has ended, even if some of its bytes are unread."""
+        if (descriptor := self.socket.fileno()) < 0:
+            return True
+        poll = select.poll()
+        poll.register(descriptor, select.POLLRDHUP)
+        return bool(poll.poll(0))
+
+    def shut_down(self, how: int = socket.SHUT_RDWR) -> None:
+        """Shut the connection down and wake up blocked threads, unless it is closed already."""
+        with suppress(OSError):
+            self.socket.shutdown(how)
+
+    def close(self) -> None:
+        self.socket.close()
+        self._tls = None
+
+    def _receive(self, max_bytes: int, ends_at_s: float, flags: int = 0) -> bytes:
+        return self.socket.recv(max_bytes, flags | self._limit(socket.SO_RCVTIMEO, ends_at_s))
+
+    def _encrypt(self, tls: ssl.SSLObject, plain: bytes) -> bytes:
+        parts = []
+        for start in range(0, len(plain), TLS_PART_BYTES):
+            tls.write(memoryview(plain)[start : start + TLS_PART_BYTES])
+            parts.append(self._outgoing.read())
+        return b"".join(parts)
+
+    def _decrypt(self, tls: ssl.SSLObject, max_bytes: int) -> bytes | None:
+        """The content of the whole records that have come. None if there is none; empty if the other side has ended."""
+        parts: list[bytes] = []
+        with suppress(ssl.SSLWantReadError):
+            while max_bytes and (self._incoming.pending or tls.pending()) and parts[-1:] != [b""]:
+                parts.append(tls.read(min(max_bytes, RECORD_BYTES)))
+                max_bytes -= len(parts[-1])
+        return b"".join(parts) if parts else None
+
+    def _limit(self, option: int, ends_at_s: float) -> int:
+        """Make the next receive (`SO_RCVTIMEO`) or send (`SO_SNDTIMEO`) end by a deadline. Returns its flags.
+
+        Python's `settimeout` would need another system call for each of them. The kernel's timeout stays as it is if it
+        is at most a tenth too long.
+        """
+        timeout_ms = 0
+        if ends_at_s != inf and (timeout_ms := int((ends_at_s - time.monotonic()) * 1000)) <= 0:
+            return socket.MSG_DONTWAIT
+        if not timeout_ms <= self._timeouts_ms[option] <= timeout_ms * 1.1:
+            seconds, rest_ms = divmod(timeout_ms, 1000)
+            self.socket.setsockopt(socket.SOL_SOCKET, option, struct.pack("@ll", seconds, rest_ms * 1000))
+            self._timeouts_ms[option] = timeout_ms
+        return 0

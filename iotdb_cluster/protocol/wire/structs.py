@@ -1,0 +1,10 @@
+"""All structs of the interface and of our extension.
+
+thriftpy2 creates these classes from the IDL.
+`python -m iotdb_cluster.protocol.wire.stubs` writes their types to `structs.pyi`.
+Required fields of a decoded struct are never None.
+"""
+
+from iotdb_cluster.protocol.wire.idl import STRUCTS
+
+globals().update({name: struct.make for name, struct in STRUCTS.items()})

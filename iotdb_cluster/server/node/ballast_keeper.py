@@ -1,0 +1,53 @@
+"""Keeps the ballast as large as the way out of a full disk needs it (docs/internals/storage.md, "A full disk")."""
+
+import structlog
+
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
+from iotdb_cluster.types.sizes import MIB
+
+log = structlog.get_logger()
+
+CHECK_INTERVAL_MS = 1_000
+
+STEP_BYTES = 8 * MIB
+"""The ballast grows in such steps. The first one is for the log and the manifests."""
+
+
+class BallastKeeper:
+    def __init__(self, context: Context, groups: DataGroups, ballast: Ballast) -> None:
+        self._context = context
+        self._groups = groups
+        self._ballast = ballast
+        self._most_bytes = context.settings.disk_reserve_mb * MIB // 2
+        """Writes and copies stop before they reach this half of the reserve."""
+        self._check_at_ms = 0
+        self._may_resize = True
+        """False while a change waits or runs, and for good on a file system that cannot keep space."""
+
+    def after_turn(self, now_ms: int) -> None:
+        if now_ms < self._check_at_ms or not self._may_resize:
+            return
+        self._check_at_ms = now_ms + CHECK_INTERVAL_MS
+        size = self._ballast.size()
+        if size == self._most_bytes:
+            return
+        wanted = self._wanted_bytes()
+        if size > self._most_bytes or (size < wanted and not self._ballast.is_needed_for(SLACK_BYTES)):
+            self._may_resize = False
+            # This is the thread of flushes and compactions, so the ballast takes no space from under them.
+            self._context.submit(lambda: self._resize(wanted))
+
+    def _wanted_bytes(self) -> int:
+        """Enough to flush the memory, and to write all files again. So a node with little data has little ballast."""
+        needed = sum([member.store.space.flush_bytes + member.store.space.file_bytes for member in self._groups])
+        steps = 1 + round(needed / STEP_BYTES)
+        return min(self._most_bytes, steps * STEP_BYTES)
+
+    def _resize(self, wanted: int) -> None:
+        if (surplus := self._ballast.size() - self._most_bytes) > 0:
+            self._ballast.give_up(surplus)
+        self._may_resize = self._ballast.grow_to(wanted)
+        if not self._may_resize:
+            log.warning("ballast_not_supported", effect="if another program fills this file system, the node stops")

@@ -1,0 +1,47 @@
+"""Copies the log of a process beside the node into its file, and its warnings and errors into systemd's journal."""
+
+import json
+import logging
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import IO
+
+from iotdb_cluster.server.node.logging import RotatingLog
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.journald import with_priority
+
+LINE_MAX_BYTES = 64 * 1024
+
+
+class _ChildLog(RotatingLog):
+    def handleError(self, record: logging.LogRecord) -> None:
+        """A full disk loses lines. A traceback for each of them would only flood the node's own log."""
+
+
+def copy_log(pipe: IO[bytes], path: Path, settings: Settings, journal: IO[str] | None, process: str) -> None:
+    """Run until the pipe ends. A full disk must not stop the process that writes the lines."""
+    with suppress(OSError):
+        path.parent.mkdir(parents=True, exist_ok=True)
+    with pipe, suppress(OSError), closing(_ChildLog(path, settings, delay=True)) as file:
+        while data := pipe.readline(LINE_MAX_BYTES):
+            line = data.decode(errors="replace").rstrip("\n")
+            file.emit(logging.makeLogRecord({"msg": line}))
+            if journal is not None:
+                _copy_warning(line, journal, process)
+
+
+def _copy_warning(line: str, journal: IO[str], process: str) -> None:
+    level, text = _entry(line, process)
+    if level >= logging.WARNING:
+        with suppress(OSError):
+            journal.write(with_priority(text, level) + "\n")
+            journal.flush()
+
+
+def _entry(line: str, process: str) -> tuple[int, str]:
+    """The level of a line, and the line with the name of its process. What is no event comes from a failure."""
+    try:
+        event = json.loads(line)
+        return logging.getLevelNamesMapping()[event["level"].upper()], json.dumps(event | {"process": process})
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        return logging.ERROR, json.dumps({"output": line, "process": process})

@@ -1,0 +1,35 @@
+"""Keeps the file `members` current, from which `network/local_node.py` tells the programs beside a node."""
+
+import threading
+from pathlib import Path
+
+import structlog
+
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.protocol.network.local_node import MEMBERS_FILE, members_text
+from iotdb_cluster.system.new_files import write_file
+from iotdb_cluster.types.identity import Node
+
+log = structlog.get_logger()
+
+LOOK_S = 1.0
+RETRY_S = 60.0
+
+
+def keep_members_file(data_dir: Path, cluster: ClusterView, is_stopping: threading.Event) -> None:
+    """Runs in a thread of its own until the node stops."""
+    written: tuple[Node, ...] = ()
+    while not is_stopping.wait(LOOK_S):
+        # After a start, the node passes through earlier lists while it applies its log.
+        if cluster.member is None or not cluster.member.is_up_to_date:
+            continue
+        members = cluster.state.nodes
+        if members == written:
+            continue
+        try:
+            write_file(data_dir / MEMBERS_FILE, f"{members_text(members)}\n".encode())
+        except OSError as error:
+            log.warning("members_file_not_written", why=str(error))
+            is_stopping.wait(RETRY_S)
+        else:
+            written = members

@@ -1,0 +1,151 @@
+"""Connections to other nodes. Both sides prove who they are before anything else is sent."""
+
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from time import perf_counter
+from typing import Any
+
+import structlog
+
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.errors import NotAuthenticated, RemoteError, RequestError, Unreachable
+from iotdb_cluster.metrics import Durations
+from iotdb_cluster.protocol.network.host_names import host_name
+from iotdb_cluster.protocol.rpc.caller import BegunCall, ThriftClient, liveness_at
+from iotdb_cluster.protocol.rpc.handshake import MIXED_WITH_FORMAT_1, Greeting
+from iotdb_cluster.protocol.rpc.transport import Port
+from iotdb_cluster.protocol.wire.codec import ApplicationError, Codec
+from iotdb_cluster.server.node.backoff import Backoff
+from iotdb_cluster.tls import Tls
+from iotdb_cluster.types.identity import Node, is_host_name
+from iotdb_cluster.types.introduction import Introduction
+
+log = structlog.get_logger()
+
+CONNECT_TIMEOUT_MS = 2_000
+"""Maximum time to connect, even if the call itself may take longer."""
+
+HEARTBEAT = "sendHeartBeat"
+"""Only this call measures the network. Others may wait for a disk, too."""
+
+SERVICES = {Port.META: "MetaExtension", Port.DATA: "DataExtension"}
+"""The services of our nodes, which extend the mirrored ones."""
+
+
+class PeerConnection(ThriftClient):
+    peer: Introduction
+    idle_since_ms = 0
+    greeting_ends_at_ms = 0
+    """The greeting has its own time, because the first look-up of a name may use up that of the call."""
+
+
+@dataclass
+class Connector:
+    """Opens the connections of lanes and of waiting callers. Thread-safe."""
+
+    codec: Codec
+    secret: bytes
+    introductions: Callable[[], Introductions]
+    """A function, because the node is created after its transport."""
+    now_ms: Callable[[], int]
+    draw: Callable[[int, int], int]
+    round_trips: Callable[[str], Durations]
+    """Returns the `Durations` of a peer, which collect its answer times to heartbeats."""
+    tls: Tls | None = None
+    is_closed: bool = False
+    _guard: threading.Lock = field(default_factory=threading.Lock)
+    _backoffs: dict[tuple[Node, Port], Backoff] = field(default_factory=dict)
+
+    def connect(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
+        """Connect, unless it is too early for another attempt; raises `Unreachable`.
+
+        This may end after `ends_at_ms`. Keep the connection for the next call then.
+        """
+        if self.is_closed:
+            raise Unreachable(f"this node stops; {to} was not called")
+        with self._guard:
+            backoff = self._backoffs.setdefault((to, port), Backoff(self.now_ms, self.draw))
+        backoff.check()
+        try:
+            connection = self._open(to, port, ends_at_ms)
+        except Unreachable as error:
+            if backoff.failed(error.message):
+                log.warning("peer_not_reached", peer=str(to), port=port.value, why=error.message)
+            raise
+        if backoff.succeeded():
+            log.info("peer_reached", peer=str(to), port=port.value)
+        return connection
+
+    def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int) -> Any:
+        """Wait for the answer to a call of a lane; raises its error."""
+        answer = connection.end_call(call, self.left_ms(ends_at_ms))
+        if call.method == HEARTBEAT:
+            self.round_trips(str(connection.peer.node.identifier)).add(perf_counter() - call.begun_at_s)
+        return answer
+
+    def introduce(self, address: tuple[str, int], ends_at_ms: int) -> Introduction:
+        """The introduction of the node that answers at a meta port, which may be unknown.
+
+        Raises `Unreachable`, or `NotAuthenticated` if that node has another secret.
+        """
+        with self._connect(address, Port.META, ends_at_ms) as client:
+            return self._greet(client, address, Port.META)[0]
+
+    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], ends_at_ms: int) -> Any:
+        """Make one call to a meta port without introducing this node; raises `RequestError`."""
+        greeting = Greeting(self.secret, None, expected=to)
+        with self._connect(to.meta_address, Port.META, ends_at_ms) as client:
+            ends_at_ms = client.greeting_ends_at_ms
+            _, proof = greeting.accepted(client.call("hello", (greeting.request(),), self.left_ms(ends_at_ms)))
+            client.call("prove", (proof,), self.left_ms(ends_at_ms))
+            return client.call(method, arguments, self.left_ms(ends_at_ms))
+
+    def left_ms(self, ends_at_ms: int) -> int:
+        return max(0, ends_at_ms - self.now_ms())
+
+    def _open(self, to: Node, port: Port, ends_at_ms: int) -> PeerConnection:
+        """Connect to exactly this node; raises `Unreachable`."""
+        address = to.meta_address if port is Port.META else to.data_address
+        is_alive = liveness_at(to.meta_address, SERVICES[Port.META], "checkAlive", self.tls)
+        with ExitStack() as on_error:
+            client = on_error.enter_context(self._connect(address, port, ends_at_ms, is_alive=is_alive))
+            if is_host_name(to.ip):
+                # The name may still have an old address, at which another node runs now.
+                on_error.callback(host_name(to.ip).note_failure, client.ip)
+            try:
+                client.peer, proof = self._greet(client, address, port)
+            except NotAuthenticated as error:
+                raise Unreachable(error.message) from error
+            if (fault := self.introductions().fault_of_answer(to.identifier, client.peer)) is not None:
+                raise Unreachable(f"{client.name} is not used: {fault}")
+            try:
+                client.call("prove", (proof,), self.left_ms(client.greeting_ends_at_ms))
+            except RequestError as error:
+                raise Unreachable(f"{client.name} does not accept this node: {error.message}") from error
+            on_error.pop_all()
+        return client
+
+    def _connect(self, address: tuple[str, int], port: Port, ends_at_ms: int, **more: Any) -> PeerConnection:
+        left_ms = self.left_ms(ends_at_ms)
+        timeout_ms = min(CONNECT_TIMEOUT_MS, left_ms)
+        client = PeerConnection(
+            address, SERVICES[port], self.codec, connect_timeout_ms=timeout_ms, tls=self.tls, **more
+        )
+        client.greeting_ends_at_ms = self.now_ms() + left_ms
+        return client
+
+    def _greet(self, client: PeerConnection, address: tuple[str, int], port: Port) -> tuple[Introduction, bytes]:
+        timeout_ms = self.left_ms(client.greeting_ends_at_ms)
+        greeting = Greeting(self.secret, self.introductions().own())
+        try:
+            return greeting.accepted(client.call("hello", (greeting.request(),), timeout_ms))
+        except (Unreachable, NotAuthenticated):
+            raise
+        except RequestError as error:
+            if isinstance(error, RemoteError) and error.type == ApplicationError.PROTOCOL_ERROR:
+                if port is Port.META:
+                    self.introductions().note_format_conflict(address, MIXED_WITH_FORMAT_1)
+                raise Unreachable(f"{client.name}: {MIXED_WITH_FORMAT_1}") from error
+            raise Unreachable(f"{client.name}: no hello: {error.message}") from error

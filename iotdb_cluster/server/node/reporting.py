@@ -1,0 +1,339 @@
+"""The report of a node for `iotdb-cluster status`."""
+
+import os
+import resource
+import sys
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from iotdb_cluster.cluster.controllers.drop_leftovers import kept_leftovers_in
+from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.controllers.moves.move_files import CopyProgress
+from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.retention.pipe_reports import pipe_reports
+from iotdb_cluster.cluster.controllers.retention.query_reports import query_reports
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.raft_member import RaftMember
+from iotdb_cluster.server.node.job_reports import job_reports
+from iotdb_cluster.server.node.move_progress import MoveProgress, MoveTargets
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.storage.partition.moves import Decision, MoveRecord
+from iotdb_cluster.storage.partition.placement import WEIGHED_BYTES
+from iotdb_cluster.storage.partition.rebalancing import slots_to_move
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.system.ballast import BALLAST_FILE
+from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.disk import summed_by_wait
+from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
+from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
+from iotdb_cluster.types.report import (
+    ClockReport,
+    DatabaseReport,
+    GroupReport,
+    MoveReport,
+    QueryReport,
+    Report,
+    Sample,
+)
+from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.wording import counted
+from iotdb_cluster.version import VERSION
+
+_UNEVEN = 0.7
+"""Nodes are uneven if one holds less than this part of what another one holds."""
+
+_STOP_MS = 3_000
+"""A node that is told to stop answers probes for at most so long."""
+
+
+def node_report(
+    context: Context,
+    cluster: ClusterView,
+    groups: DataGroups,
+    copies: CopyController,
+    waits_for: dict[str, str],
+    introductions: Introductions,
+    move_progress: MoveProgress,
+    move_targets: MoveTargets,
+    *,
+    agreed_time_ns: int,
+    reachability: Reachability,
+    is_under_repair: Callable[[GroupId], bool],
+) -> Report:
+    """The fields that must be computed. `ClusterNode.report` adds those that its controllers have ready."""
+    state = cluster.state
+    now_ms = context.clock.now_ms()
+    members: list[RaftMember] = ([cluster.member] if cluster.member else []) + list(groups)
+    awaited = sorted({node for member in members for node in member.raft.awaited_nodes})
+    report = replace(
+        _process_report(context, introductions),
+        groups=tuple(_group_report(member, move_targets, reachability) for member in members),
+        waits_for=waits_for,
+        awaited_nodes=tuple(filter(None, map(context.address_book.find, awaited))),
+        silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
+        moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
+        cut_off_from=reachability.cut_off_from,
+        disk=reachability.disk.report(now_ms),
+    )
+    report = _with_peers(report, state, introductions)
+    report = _with_replicas(report, state, groups, is_under_repair)
+    report = _with_meta_log(report, state, agreed_time_ns)
+    report = replace(report, samples=(*report.samples, *_ages(context, state, report.continuous_queries)))
+    return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
+
+
+def _process_report(context: Context, introductions: Introductions) -> Report:
+    """What a node knows without a cluster: its settings, its disk and its load."""
+    settings = context.settings
+    disk = context.disk
+    return Report(
+        node=context.me,
+        client_port=settings.local_client_port,
+        rpc_port=introductions.rpc_port,
+        pg_port=introductions.pg_port,
+        pid=os.getpid(),
+        blind=True,
+        version=VERSION,
+        newest_format=introductions.newest_format,
+        cluster_name=settings.cluster_name,
+        cluster_id=None,
+        table_version=None,
+        zone=settings.zone,
+        election_timeout_ms=settings.election_timeout_max_ms,
+        avoids_leading=settings.avoid_leading,
+        disk_free_bytes=disk.free_bytes(),
+        disk_reserve_bytes=settings.disk_reserve_mb * MIB,
+        ballast_bytes=disk.size(BALLAST_FILE) if disk.exists(BALLAST_FILE) else 0,
+        overload_refusals=context.admission.recent_refusal_count,
+        samples=(
+            *context.metrics.samples(),
+            *_resources(),
+            Sample("log_bytes", {}, context.runtime.journal.total_bytes),
+            Sample("requests_waiting", {}, context.admission.waiting_count),
+        ),
+    )
+
+
+def _with_peers(report: Report, state: MetaState, introductions: Introductions) -> Report:
+    ports = {node.identifier: introductions.client_port_of(node.identifier) for node in state.nodes}
+    return replace(
+        report,
+        client_ports={node: port for node, port in ports.items() if port},
+        format_conflicts=_of_members(introductions.format_conflicts, state),
+        foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
+        refused_members=introductions.refusals.reasons,
+        clones=introductions.refusals.clones,
+    )
+
+
+def _with_replicas(
+    report: Report, state: MetaState, groups: DataGroups, is_under_repair: Callable[[GroupId], bool]
+) -> Report:
+    return replace(
+        report,
+        waiting_space=summed_by_wait(space for member in groups for space in member.flushing.waiting_space()),
+        damaged_groups=_damaged_groups(state, groups, is_under_repair),
+        leftover_groups=tuple(NodeId(member.group) for member in groups if kept_leftovers_in(member.store, state)),
+        disagreeing_groups=tuple(NodeId(member.group) for member in groups if member.slots.disagreement is not None),
+    )
+
+
+def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Report:
+    unknown = dict(sorted(state.unknown_databases.found))
+    return replace(
+        report,
+        members=state.nodes,
+        zones=dict(state.zones.names),
+        successors=dict(state.zones.successors),
+        unknown_databases=unknown,
+        unknown_database_count=len(unknown),
+        continuous_queries=query_reports(state, agreed_time_ns),
+        jobs=job_reports(state, agreed_time_ns),
+        pipes=pipe_reports(state, agreed_time_ns),
+        clock=_clock_report(state),
+    )
+
+
+def _clock_report(state: MetaState) -> ClockReport:
+    base = state.time_base
+    if base is None:
+        return ClockReport()
+    return ClockReport(
+        time_ms=base.clock_ms,
+        ahead_ms=base.ahead_ms,
+        # Without a TTL, a jump has no effect after its first day.
+        has_unusual_jump=bool(base.unusual_jumps) and (base.is_in_doubt or bool(state.ttls)),
+        ignored_for_ms=min((jump.ignored_for_ms for jump in base.unusual_jumps), default=0),
+        is_far_behind=base.is_far_behind,
+    )
+
+
+def _with_cluster(report: Report, state: MetaState, roster: Roster) -> Report:
+    table, placement = roster.table, state.placement
+    to_move = slots_to_move(table, roster.staying, state.moves, placement.wanted)
+    moving = {slot for slot, to in {**placement.wanted, **state.moves.targets}.items() if to != table.owners[slot]}
+    databases, buckets, group_bytes = {}, {}, Counter[NodeId]()
+    for path in state.databases:
+        sizes = {NodeId(group): placement.bytes_in(path, slots) for group, slots in table.regions_of(path)}
+        left = sum(size for slot, size in placement.sizes.get(path, {}).items() if slot in moving)
+        databases[path] = DatabaseReport(placement.most_groups(path), sizes, left)
+        group_bytes.update(sizes)
+        if table.slot_map.is_spread(path):
+            buckets[path] = tuple(map(table.header_of, table.slot_map.slots_of(path)))
+    return replace(
+        report,
+        blind=False,
+        waits_for={},
+        cluster_format=state.format,
+        cluster_id=state.cluster_id.hex(),
+        table_version=table.meta_index,
+        replica_num=table.replica_num,
+        timestamp_precision=state.precision.value,
+        slots={header: len(table.name_slots_of(header)) for header in table.headers},
+        storage_groups={path: table.header_of(slot_of(path, table.slot_count)) for path in databases},
+        databases=databases,
+        buckets=buckets,
+        group_bytes=dict(group_bytes),
+        states={each.identifier: _state_of(roster, each.identifier) for each in roster.nodes},
+        group_members={each.header.identifier: tuple(sorted(each.members)) for each in roster.groups},
+        change=roster.change_under_way or _moving(state, to_move),
+        slots_to_move=to_move,
+    )
+
+
+def _with_advice(report: Report) -> Report:
+    """If the nodes are uneven, advise spreading each database that has a region above a group's even share."""
+    shares, total = [report.share_of(node) for node in report.slots], sum(report.group_bytes.values())
+    if report.change or min(shares) >= _UNEVEN * max(shares):
+        return report
+    groups = "AUTO" if supports(report.cluster_format or FORMAT_2, Feature.AUTO_GROUPS) else BUCKETS
+    for path, each in report.databases.items():
+        can_spread = each.group_limit < len(shares)
+        if can_spread and max(each.region_bytes.values()) > max(WEIGHED_BYTES, total / len(shares)):
+            advice = (
+                f"{path} keeps the nodes unbalanced: they hold between {min(shares):.0%} and {max(shares):.0%} of the "
+                "data. This statement spreads it over all nodes, also over later ones: "
+                f"ALTER DATABASE {current_path_text(path)} WITH DATA_REGION_GROUP_NUM={groups}"
+            )
+            report.databases[path] = replace(each, advice=advice)
+    return replace(report, unbalancing_databases=sum(each.advice is not None for each in report.databases.values()))
+
+
+def _damaged_groups(
+    state: MetaState, groups: DataGroups, is_under_repair: Callable[[GroupId], bool]
+) -> tuple[NodeId, ...]:
+    """The groups with a damaged file. Those that could not be opened are not among `groups` until they are repaired."""
+    in_use = {NodeId(member.group) for member in groups if member.store.damage is not None}
+    repairing = {node.identifier for node in state.nodes if is_under_repair(GroupId(node.identifier))}
+    return tuple(sorted(in_use | repairing))
+
+
+def _ages(context: Context, state: MetaState, queries: Sequence[QueryReport]) -> Iterator[Sample]:
+    for query in queries:
+        if not query.is_dropped:
+            yield Sample("continuous_query_lag_seconds", {"query": query.name}, query.lag_s)
+    if state.backups.last_made_ms:
+        yield Sample("backup_age_seconds", {}, context.clock.wall_ns() // 10**9 - state.backups.last_made_ms // 1_000)
+
+
+def _resources() -> Iterator[Sample]:
+    """The resources that the process uses, under the metric names of Prometheus' own clients."""
+    yield Sample("process_cpu_seconds_total", {}, time.process_time())
+    yield Sample("process_threads", {}, threading.active_count())
+    if sys.platform.startswith("linux"):
+        resident_pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
+        yield Sample("process_resident_memory_bytes", {}, resident_pages * resource.getpagesize())
+        yield Sample("process_open_fds", {}, len(os.listdir("/proc/self/fd")))
+
+
+def _moving(state: MetaState, to_move: int) -> str | None:
+    """Describe what is left to move; None if there is nothing."""
+    if path := min(filter(state.placement.awaits_sizes, state.placement.due), default=None):
+        return f"all moves wait until data group {state.group_of_bucket(path, 0)} reports the size of {path}"
+    if state.placement.due:
+        return "the next moves are being planned"
+    if to_move and (owed := state.moves.owed_discards):
+        group, move = min(owed.items())
+        return (
+            f"{counted(to_move, 'slot')} still to move; "
+            f"moves to data group {group} wait until it has discarded the aborted move {move}"
+        )
+    if to_move:
+        return f"{counted(to_move, 'slot')} still to move"
+    return f"move {state.moves.records[0].move.number} of slots is being tidied up" if state.moves.records else None
+
+
+def _move_report(record: MoveRecord, copies: CopyController, move_progress: MoveProgress, now_ms: int) -> MoveReport:
+    undecided = "fenced" if record.copied else "copying"
+    states = {None: undecided, Decision.FLIPPED: "moved", Decision.ABORTED: "given up"}
+    progress = copies.progress.get(record.move.number) or CopyProgress()
+    seen = move_progress.moves.get(record.move.number)
+    return MoveReport(
+        number=record.move.number,
+        source=NodeId(record.move.source),
+        target=NodeId(record.move.target),
+        slots=len(record.move.slots),
+        state=states[record.decision],
+        total_bytes=progress.total_bytes,
+        copied_bytes=progress.pulled_bytes,
+        bytes_per_second=progress.bytes_per_second(now_ms),
+        idle_ms=0 if seen is None else max(0, now_ms - seen.advanced_at_ms),
+        lacks_room=seen is not None and seen.lacks_room,
+    )
+
+
+def _state_of(roster: Roster, identifier: NodeId) -> str:
+    if identifier in roster.leaving:
+        return "leaving"
+    if identifier in roster.membership.voters:
+        return "voter"
+    return "learner" if identifier in roster.membership.learners else "joining"
+
+
+def _silent_ms(meta: MetaGroupMember, now_ms: int) -> dict[NodeId, int]:
+    return {peer: max(0, now_ms - seen.last_contact_ms) for peer, seen in list(meta.raft.progress.items())}
+
+
+def _group_report(member: RaftMember, move_targets: MoveTargets, reachability: Reachability) -> GroupReport:
+    raft = member.raft
+    membership = raft.membership
+    voters = tuple(sorted(membership.voters)) if membership else ()
+    is_learner = membership is not None and raft.me not in membership.all_voters
+    progress = dict(raft.progress)
+    regressed = {peer for peer, seen in progress.items() if seen.has_regressed}
+    diverged = {peer for peer, seen in progress.items() if seen.has_diverged}
+    return GroupReport(
+        header=None if member.group == META_GROUP else NodeId(member.group),
+        role="learner" if is_learner else raft.role.value,
+        leader=raft.leader,
+        term=raft.term,
+        commit_index=raft.commit_index,
+        last_applied=member.applied.index,
+        last_index=raft.last_id.index,
+        members=voters,
+        learners=tuple(sorted(membership.learners)) if membership else (),
+        regressed=tuple(sorted(regressed | _stopped_since(member.regressed_at_ms, reachability))),
+        diverged=tuple(sorted(diverged | _stopped_since(member.diverged_at_ms, reachability))),
+        may_lag_by_move=move_targets.may_lag(member.group),
+    )
+
+
+def _stopped_since(found_at_ms: Mapping[NodeId, int], reachability: Reachability) -> set[NodeId]:
+    """The peers that have stayed off since they were told to stop. Before format 5, they go on and may catch up."""
+    return {peer for peer, at_ms in found_at_ms.items() if not reachability.has_heard(peer, at_ms + _STOP_MS)}
+
+
+def _of_members(by_address: dict[str, str], state: MetaState) -> dict[str, str]:
+    """Leave out the addresses of nodes that were removed."""
+    members = {address_text(node.meta_address) for node in state.nodes}
+    return {address: text for address, text in by_address.items() if address in members or not members}

@@ -1,0 +1,108 @@
+"""The PostgreSQL port of a node. The node only listens; a process of its own accepts and serves the connections.
+
+That process starts with the first connection, so a node that nobody queries this way loads no SQL engine. It
+exits when it has had no connection for some time. The port stays open, so no connection is lost.
+"""
+
+import json
+import select
+import shutil
+import socket
+import sys
+from contextlib import suppress
+from dataclasses import fields
+from pathlib import Path
+
+import structlog
+
+from iotdb_cluster.errors import ClusterError
+from iotdb_cluster.protocol.rpc.listener import listen
+from iotdb_cluster.protocol.rpc.stream import Stream
+from iotdb_cluster.server.node.sql_link import SqlProcessLink
+from iotdb_cluster.server.node.supervisor import Launch, Supervisor
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
+
+log = structlog.get_logger()
+
+LOG_FILE = "log/standard_sql.log"
+
+
+class SqlPortSupervisor(Supervisor):
+    def __init__(self, settings: Settings, listener: socket.socket, link: SqlProcessLink) -> None:
+        super().__init__("standard_sql", settings, LOG_FILE)
+        self._listener = listener
+        self._link = link
+        self._link_end: socket.socket | None = None
+
+    @classmethod
+    def open(cls, settings: Settings, link: SqlProcessLink) -> "SqlPortSupervisor | None":
+        """Bind `pg_port`. None if it is 0, or if the node cannot have it."""
+        if not settings.pg_port:
+            return None
+        if settings.pg_port == settings.http_port:
+            log.warning("pg_port_not_served", why=f"http_port is {settings.http_port}, too")
+            return None
+        try:
+            return cls(settings, listen((settings.pg_bind_address, settings.pg_port), "PostgreSQL"), link)
+        except ClusterError as refusal:
+            log.warning("pg_port_not_served", why=str(refusal))
+            return None
+
+    def stop(self, timeout_s: float) -> None:
+        super().stop(timeout_s)
+        Stream(self._listener).shut_down()  # This ends the wait for a connection.
+        self._listener.close()
+
+    def _next_launch(self) -> Launch | None:
+        # The next connection may never come. Until then, the files of an earlier process must not take disk space.
+        spill_directory = Path(self._settings.data_dir, SPILL_DIRECTORY)
+        shutil.rmtree(spill_directory, ignore_errors=True)
+        # By the next connection, the disk may be too full for a directory. The process reports it if this fails.
+        with suppress(OSError):
+            spill_directory.mkdir(mode=0o700)
+        with self._guard:
+            if self._end.is_set():
+                return None
+            descriptor = self._listener.fileno()
+        _has_connection(descriptor, timeout_ms=None)
+        if self._end.is_set():
+            return None
+        public = {item.name: getattr(self._settings, item.name) for item in fields(Settings) if item.repr}
+        command = [sys.executable, "-m", "iotdb_cluster.apps.standard_sql", str(descriptor)]
+        return Launch(command, {SETTINGS_VARIABLE: json.dumps(public)}, [descriptor])
+
+    def _run(self, launch: Launch, key: str) -> bool:
+        """Each process gets a link of its own, so that it finds no request for an earlier one."""
+        self._link_end, other_end = socket.socketpair()
+        command = [*launch.command, str(other_end.fileno())]
+        descriptors = [*launch.descriptors, other_end.fileno()]
+        with self._link_end, other_end:
+            try:
+                return super()._run(launch._replace(command=command, descriptors=descriptors), key)
+            finally:
+                self._link.connect(None)
+
+    def _on_serving(self, line: str) -> None:
+        self._link.connect(self._link_end)
+        log.info("standard_sql_serves", port=self._settings.pg_port, confinement=line)
+
+    def _on_exit(self, status: int, *, has_served: bool) -> None:
+        if has_served and status == EXIT_IDLE:
+            log.info("standard_sql_idle", port=self._settings.pg_port)
+            return
+        log.warning("standard_sql_ended", exit_status=status, port=self._settings.pg_port, log=str(self._log_path))
+        if not has_served:
+            self._close_waiting_connections()
+
+    def _close_waiting_connections(self) -> None:
+        """Their clients would otherwise wait for as long as the process fails to start."""
+        with suppress(OSError, ValueError):  # The node stops, and has closed the port.
+            while _has_connection(self._listener.fileno(), timeout_ms=0):
+                self._listener.accept()[0].close()
+
+
+def _has_connection(listener: int, *, timeout_ms: int | None) -> bool:
+    poll = select.poll()
+    poll.register(listener, select.POLLIN)
+    return bool(poll.poll(timeout_ms))

@@ -1,0 +1,169 @@
+"""Runs a process beside the node, and starts it again when it exits."""
+
+import os
+import subprocess
+import sys
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from iotdb_cluster.server.node.child_log import copy_log
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.journald import is_journal
+from iotdb_cluster.types.child_environment import child_environment
+from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.report import ProcessReport
+
+LAST_LINES_S = 0.2
+"""How long to wait for the end of a log after its process has exited. A child of that process may keep it open."""
+FIRST_PAUSE_S = 1.0
+LONGEST_PAUSE_S = 30.0
+
+FAILING_EXITS = 3
+FAILING_WINDOW_S = 600.0
+"""A process keeps failing if it has exited so often within this time."""
+
+
+class Launch(NamedTuple):
+    """How to start the process."""
+
+    command: Sequence[str]
+    variables: Mapping[str, str] = {}
+    descriptors: Sequence[int] = ()
+    """The process inherits these."""
+    inherited_names: Sequence[str] = ()
+    """Variables of the node that the process needs, beyond those that every child inherits."""
+
+
+class _Exit(NamedTuple):
+    at_s: float
+    status: int
+    has_served: bool
+
+
+class ExitHistory:
+    """The recent exits of a process. One thread notes them, and any thread may read."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._exits: list[_Exit] = []
+        """Replaced, not changed."""
+
+    def note_exit(self, status: int, now_s: float, *, has_served: bool) -> None:
+        self._exits = [*self._recent(now_s), _Exit(now_s, status, has_served)]
+
+    def note_serving(self) -> None:
+        """The cause of failed starts is gone. Exits after a start still count, because the next one may follow."""
+        self._exits = [each for each in self._exits if each.has_served]
+
+    def failure(self, now_s: float) -> ProcessReport | None:
+        """None unless the process keeps failing."""
+        exits = self._recent(now_s)
+        if len(exits) < FAILING_EXITS:
+            return None
+        return ProcessReport(self._name, len(exits), exits[-1].status, exits[-1].has_served)
+
+    def _recent(self, now_s: float) -> list[_Exit]:
+        return [each for each in self._exits if now_s - each.at_s < FAILING_WINDOW_S]
+
+
+class Supervisor(ABC):
+    """Supervises one process, which must keep two rules.
+
+    It prints one line when it serves. It exits when its standard input closes, so it never outlives the node.
+    """
+
+    def __init__(self, name: str, settings: Settings, log_file: str) -> None:
+        self._name = name
+        self._settings = settings
+        self._log_path = Path(settings.data_dir, log_file)
+        self._log_copier: threading.Thread | None = None
+        self._end = threading.Event()
+        self._process: subprocess.Popen[bytes] | None = None
+        self._guard = threading.Lock()
+        self._history = ExitHistory(name)
+
+    @property
+    def failure(self) -> ProcessReport | None:
+        """None unless the process keeps failing."""
+        return self._history.failure(time.monotonic())
+
+    def start(self, key: str) -> None:
+        """Begin to supervise. With `key`, the process names the addresses of its clients to the node."""
+        threading.Thread(target=self._keep_running, args=(key,), name=self._name, daemon=True).start()
+
+    def stop(self, timeout_s: float) -> None:
+        """Let the process finish its requests. Kill it if that takes longer than `timeout_s`."""
+        self._end.set()
+        with self._guard:
+            process = self._process
+        if process is None or process.poll() is not None:
+            return
+        process.terminate()
+        try:
+            process.wait(timeout_s)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+        self._wait_for_last_lines()
+
+    @abstractmethod
+    def _next_launch(self) -> Launch | None:
+        """Wait until the process is needed. None if it will never be."""
+
+    @abstractmethod
+    def _on_serving(self, line: str) -> None:
+        """The process has printed its line."""
+
+    @abstractmethod
+    def _on_exit(self, status: int, *, has_served: bool) -> None:
+        """The process has exited, although the node goes on."""
+
+    def _keep_running(self, key: str) -> None:
+        pause_s = FIRST_PAUSE_S
+        while (launch := self._next_launch()) is not None:
+            if self._run(launch, key):
+                pause_s = FIRST_PAUSE_S
+            if self._end.wait(pause_s):
+                return
+            pause_s = min(LONGEST_PAUSE_S, 2 * pause_s)
+
+    def _run(self, launch: Launch, key: str) -> bool:
+        """Run the process until it exits. True if it has served."""
+        inherited = child_environment(os.environ, also=launch.inherited_names)
+        with self._guard:
+            if self._end.is_set():
+                return False
+            # A separate session keeps Ctrl-C away from the process: the node stops it in order.
+            process = self._process = subprocess.Popen(
+                launch.command,
+                env={**inherited, **launch.variables, GATEWAY_KEY_VARIABLE: key},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                pass_fds=launch.descriptors,
+                start_new_session=True,
+            )
+            journal = sys.stderr if is_journal(sys.stderr) else None
+            arguments = (process.stderr, self._log_path, self._settings, journal, self._name)
+            self._log_copier = threading.Thread(target=copy_log, args=arguments, name=f"{self._name}_log", daemon=True)
+            self._log_copier.start()
+        assert process.stdin is not None and process.stdout is not None
+        with process.stdin, process.stdout:
+            line = process.stdout.readline().decode().strip()
+            if line:
+                self._history.note_serving()
+                self._on_serving(line)
+            status = process.wait()
+        self._wait_for_last_lines()
+        if not self._end.is_set():
+            self._history.note_exit(status, time.monotonic(), has_served=bool(line))
+            self._on_exit(status, has_served=bool(line))
+        return bool(line)
+
+    def _wait_for_last_lines(self) -> None:
+        if self._log_copier is not None:
+            self._log_copier.join(LAST_LINES_S)

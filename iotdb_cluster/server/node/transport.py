@@ -1,0 +1,124 @@
+"""Calls to other nodes over sockets."""
+
+import threading
+from collections.abc import Callable
+from typing import Any
+
+import structlog
+
+from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
+from iotdb_cluster.pending import BlockingCall, Pending
+from iotdb_cluster.protocol.rpc.transport import Invocation, Lane, Port
+from iotdb_cluster.server.node.lanes import IDLE_S, Lanes, QueuedCall
+from iotdb_cluster.server.node.peer_connection import Connector, PeerConnection
+from iotdb_cluster.types.identity import Node
+from iotdb_cluster.types.introduction import Introduction
+
+log = structlog.get_logger()
+
+IDLE_MAX_COUNT = 32
+"""Idle connections that are kept for one port of one node."""
+
+IDLE_MS = 60_000
+
+Place = tuple[Node, Port]
+
+
+class PeerTransport:
+    """Thread-safe. `send` uses lanes; `call` runs in the thread that waits for it, on a pooled connection."""
+
+    def __init__(self, connector: Connector, lane_idle_s: float = IDLE_S) -> None:
+        self._connector = connector
+        self.lanes = Lanes(connector, lane_idle_s)
+        self._guard = threading.Lock()
+        self._idle: dict[Place, list[PeerConnection]] = {}
+
+    def send(
+        self,
+        to: Node,
+        port: Port,
+        lane: tuple[Lane, int],
+        build: Callable[[], Invocation],
+        timeout_ms: int,
+        on_done: Callable[[Any], None],
+    ) -> None:
+        self.lanes.put((to, port, lane), QueuedCall(build, self._connector.now_ms() + timeout_ms, on_done))
+
+    def call(self, to: Node, port: Port, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
+        ends_at_ms = self._connector.now_ms() + timeout_ms
+
+        def send() -> Callable[[float | None], Any]:
+            connection, seqid = self._send_on_idle_or_new((to, port), method, arguments, ends_at_ms)
+
+            def receive(timeout_s: float | None) -> Any:
+                left_ms = self._connector.left_ms(ends_at_ms)
+                if timeout_s is not None:
+                    left_ms = min(left_ms, int(timeout_s * 1000))
+                try:
+                    result = connection.receive(method, seqid, left_ms)
+                except RemoteError as error:
+                    if error.code == StatusCode.NO_LEADER:
+                        connection.close()  # a stopping node sends this once, and then closes the connection
+                    else:
+                        self._give_back((to, port), connection)
+                    raise
+                self._give_back((to, port), connection)
+                return result
+
+            return receive
+
+        return BlockingCall(send)
+
+    def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Pending[Introduction]:
+        ends_at_ms = self._connector.now_ms() + timeout_ms
+        return BlockingCall(lambda: lambda _: self._connector.introduce((ip, meta_port), ends_at_ms))
+
+    def call_as_tool(self, to: Node, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
+        ends_at_ms = self._connector.now_ms() + timeout_ms
+        return BlockingCall(lambda: lambda _: self._connector.call_as_tool(to, method, arguments, ends_at_ms))
+
+    def close(self, timeout_s: float = 2.0) -> bool:
+        with self._guard:
+            self._connector.is_closed = True
+            idle, self._idle = self._idle, {}
+        for connections in idle.values():
+            for connection in connections:
+                connection.close()
+        return self.lanes.close(timeout_s)
+
+    def _send_on_idle_or_new(
+        self, place: Place, method: str, arguments: tuple[Any, ...], ends_at_ms: int
+    ) -> tuple[PeerConnection, int]:
+        """Send on an idle connection. If it turns out to be closed, nothing was sent, so try another one."""
+        while (connection := self._take_idle(place)) is not None:
+            try:
+                return connection, connection.send(method, arguments, self._connector.left_ms(ends_at_ms))
+            except Unreachable as error:
+                log.debug("idle_connection_lost", peer=str(place[0]), why=error.message)
+        if self._connector.left_ms(ends_at_ms) == 0:
+            raise Unreachable(f"no time was left to call {place[0]}")
+        connection = self._connector.connect(*place, ends_at_ms)
+        if self._connector.left_ms(ends_at_ms) == 0:
+            self._give_back(place, connection)
+            raise Unreachable(f"connecting took all the time of the call; {place[0]} was not called")
+        return connection, connection.send(method, arguments, self._connector.left_ms(ends_at_ms))
+
+    def _take_idle(self, place: Place) -> PeerConnection | None:
+        with self._guard:
+            idle = self._idle.get(place)
+            return idle.pop() if idle else None
+
+    def _give_back(self, place: Place, connection: PeerConnection) -> None:
+        """Keep the connection for the next call, and close those that were idle for too long."""
+        connection.idle_since_ms = now_ms = self._connector.now_ms()
+        surplus = []
+        with self._guard:
+            if self._connector.is_closed:
+                surplus.append(connection)
+            else:
+                self._idle.setdefault(place, []).append(connection)
+                for idle in self._idle.values():
+                    while idle and (len(idle) > IDLE_MAX_COUNT or idle[0].idle_since_ms < now_ms - IDLE_MS):
+                        surplus.append(idle.pop(0))
+        for old in surplus:
+            old.close()

@@ -1,0 +1,155 @@
+"""Aggregators compute partial aggregates of series, block by block."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+import numpy as np
+
+from iotdb_cluster.pending import gather
+from iotdb_cluster.server.query.context import Guard
+from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
+from iotdb_cluster.server.query.functions.windows import Grid, Windows
+from iotdb_cluster.server.query.operators.streams import RowStream, in_memory
+from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_have
+from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
+from iotdb_cluster.storage.columns.frames import Column, Points
+from iotdb_cluster.storage.columns.values import TIME, Value, array_of
+from iotdb_cluster.storage.timeseries.read.pieces import WholePart
+from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.schema import DataType
+
+LAST_FUNCTIONS = frozenset({Function.LAST_VALUE, Function.MAX_TIME})
+"""Functions that need only the last point of a series."""
+
+
+class Aggregator(Protocol):
+    """Computes partial aggregates of some series of a selection."""
+
+    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
+        """The partial aggregates by position of the series. Each call is for later windows than the previous one."""
+
+    def close(self) -> None:
+        """Free everything. A second call does nothing."""
+
+
+@dataclass(eq=False)
+class SeriesAggregator:
+    """Aggregates one series. `begin` opens it when it is first needed: in a store of this node, or as rows.
+
+    If a whole part of a file lies in one window, its statistics usually answer. Otherwise its hours may.
+    """
+
+    _begin: Callable[[], SeriesReader | RowStream]
+    _position: int
+    _data_type: DataType
+    _functions: frozenset[Function]
+    _guard: Guard
+    _reader: SeriesReader | RowStream | None = None
+    _ready: Points | WholePart | None = None
+
+    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
+        """Aggregate up to the end of the windows. Points after it are kept for the next call."""
+        aggregates = PartialAggregates(self._data_type, grid, self._functions)
+        while (piece := self._ready or await self._next_piece()) is not None:
+            self._guard.check()
+            if isinstance(piece, WholePart):
+                self._ready = piece
+                if piece.min_time > grid.last:
+                    break
+                at = grid.window_of(piece.min_time, piece.max_time)
+                if at is not None:
+                    self._ready = None
+                    aggregates.add_part(at, piece)
+                    continue
+                if self._add_hours(piece, grid, aggregates):
+                    if piece.max_time > grid.last:
+                        break
+                    self._ready = None
+                    continue
+                piece = piece.points()
+            aggregates.add(piece.times, piece.values)
+            self._ready = piece.between(grid.last + 1, GREATEST_TIME) if int(piece.times[-1]) > grid.last else None
+            if self._ready is not None:
+                break
+        return {self._position: SeriesAggregates(aggregates)}
+
+    def close(self) -> None:
+        """Close the reader."""
+        self._ready = None
+        if self._reader is not None:
+            self._reader.close()
+
+    def _add_hours(self, piece: WholePart, grid: Grid, aggregates: PartialAggregates) -> bool:
+        """Add the hourly statistics of a part. False if they cannot answer for its points in the windows."""
+        names = list(aggregates.partials)
+        if not (hours_fit(piece.reader, grid) and hours_have(self._data_type, names)):
+            return False
+        number, first, last = np.array([[piece.part.number], [piece.min_time], [piece.max_time]])
+        runs = next(hour_runs(piece.reader, number, first, last, grid), None)
+        if runs is None or not len(runs.answered):
+            return False
+        found = runs.statistics((piece.measurement, self._data_type), names)
+        if found is not None:
+            aggregates.merge(runs.windows[found.runs], found.counts, found.first, found.last, found.partials)
+        return True
+
+    async def _next_piece(self) -> Points | WholePart | None:
+        if self._reader is None:
+            self._reader = self._begin()
+        if isinstance(self._reader, SeriesReader):
+            return self._reader.next_piece()
+        rows = await self._reader.next_rows()
+        return rows.columns[0].present(rows.times) or None
+
+
+def stored_aggregator(
+    series: WindowsOfSeries,
+    position: int,
+    windows: Windows | None,
+    read: Callable[[Filter | None], SeriesReader],
+    last_point: Callable[[int, int], tuple[int, Value] | None],
+    guard: Guard,
+) -> Aggregator:
+    """An aggregator for a series of this node. If its last point between two times is enough, only that is read."""
+    data_type, condition = series.data_type, series.condition
+
+    def begin() -> SeriesReader | RowStream:
+        if windows or not series.functions <= LAST_FUNCTIONS or (condition and not is_time_range(condition)):
+            return read(condition)
+        point = last_point(*time_bounds(condition))
+        times, values = ([point[0]], [point[1]]) if point else ([], [])
+        return in_memory(Rows(np.array(times, TIME), (Column(array_of(values, data_type)),)), (data_type,))
+
+    return SeriesAggregator(begin, position, data_type, series.functions, guard)
+
+
+class SequentialAggregator:
+    """Runs several aggregators one after the other, so that only one holds memory."""
+
+    def __init__(self, aggregators: Sequence[Aggregator]) -> None:
+        self._aggregators = aggregators
+
+    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
+        """The partial aggregates of all series."""
+        found: dict[int, SeriesAggregates] = {}
+        for aggregator in self._aggregators:
+            found |= await aggregator.aggregate(grid)
+        return found
+
+    def close(self) -> None:
+        """Close all aggregators."""
+        for aggregator in self._aggregators:
+            aggregator.close()
+
+
+class ConcurrentAggregator(SequentialAggregator):
+    """Runs aggregators at the same time, so that calls to other nodes overlap with the work on this one."""
+
+    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
+        parts = await gather([each.aggregate(grid) for each in self._aggregators])
+        return parts[0] if len(parts) == 1 else {at: found for part in parts for at, found in part.items()}

@@ -1,0 +1,127 @@
+"""The two operators for aggregates: one combines partial results, the other one aggregates rows.
+
+Both give a row for each group. The columns are the results of the calls, then the last time of the group (`__endTime`).
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from functools import partial
+from math import inf
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
+from iotdb_cluster.server.query.aggregate.aggregators import Aggregator
+from iotdb_cluster.server.query.context import Guard
+from iotdb_cluster.server.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
+from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates, merged
+from iotdb_cluster.server.query.functions.sql_types import stored_type
+from iotdb_cluster.server.query.functions.windows import Grid, Groups
+from iotdb_cluster.server.query.operators.streams import Computed, RowStream
+from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range, value_test
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.sql.expressions import Call, Expression
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.schema import DataType
+
+AggregatorFor = Callable[[AggregatePlan, Predicate | None], Aggregator]
+"""Creates an aggregator for the points at which a condition is true."""
+
+
+def combine_aggregates(
+    aggregator_for: AggregatorFor,
+    plan: AggregatePlan,
+    condition: Predicate | None,
+    grid: Grid,
+    rules: Rules,
+    guard: Guard,
+    *,
+    shows_last: bool,
+) -> RowStream:
+    """Aggregate points where they are stored, and combine the partial results. The windows must not overlap.
+
+    With `shows_last`, the time of a row is the last one of its window.
+    """
+    aggregator = aggregator_for(plan, condition)
+
+    async def rows_of(block: Grid) -> Rows:
+        guard.check()
+        columns = await results_of(aggregator_for, plan, condition, block, rules, await aggregator.aggregate(block))
+        lasts = block.lasts()
+        return Rows(lasts if shows_last else block.starts(), (*columns, Column(lasts)))
+
+    steps = (partial(rows_of, block) for block in grid.blocks(len(plan.calls)))
+    return Computed((*plan.data_types, DataType.INT64), steps, aggregator.close)
+
+
+async def results_of(
+    aggregator_for: AggregatorFor,
+    plan: AggregatePlan,
+    condition: Predicate | None,
+    grid: Grid,
+    rules: Rules,
+    found: Mapping[int, SeriesAggregates],
+    name_of: Callable[[str], str] = str,
+) -> list[Column]:
+    """A column for each call, from the partial aggregates that were `found`. `name_of` names a series in refusals."""
+
+    async def of_numbers(call: StoredCall) -> Column:
+        """Compute a call again without NaN. Partial results cannot tell: NaN is the greatest value on all nodes."""
+        parts = []
+        for at in call.positions:
+            is_number = value_test(at, plan.series[at].data_type, CompareOp.LTEQ, inf)
+            alone = AggregatePlan(plan.series, [StoredCall(call.function, (at,))])
+            within = time_range(grid.first, grid.last, all_of(condition, is_number))
+            with closing(aggregator_for(alone, within)) as aggregator:
+                parts.append((await aggregator.aggregate(grid))[at])
+        return merged(parts).result(call.function)
+
+    columns = []
+    for function, at, is_exact in plan.calls:
+        together = found[at[0]] if len(at) == 1 else merged([found[each] for each in at])
+        if is_exact:
+            check_exact(together, function, name_of(plan.series[at[0]].path))
+        columns.append(together.result(function, rules.empty_sum_is_zero))
+    if not rules.nan_is_greatest:
+        for number in plan.greatest_decimals:
+            if np.isnan(columns[number].values).any():
+                columns[number] = prefer_numbers(columns[number], await of_numbers(plan.calls[number]))
+    return columns
+
+
+class Input(NamedTuple):
+    """Rows to aggregate. `open` returns those between two times, and maybe more.
+
+    `feeds` are the numbers of the calls that take them, each with its arguments. With GROUP BY LEVEL or TAGS, a call
+    has a feed for each of its series.
+    """
+
+    open: Callable[[int, int], RowStream]
+    layout: Layout
+    feeds: Sequence[tuple[int, Sequence[Expression]]]
+
+
+async def aggregate_rows(
+    inputs: Sequence[Input], calls: Sequence[Call], rules: Rules, guard: Guard, groups: Groups, times: Times
+) -> Rows:
+    """Aggregate rows batch by batch. `times` are those that the answer shows for the groups."""
+    guard.check()
+    types = [[stored_type(each, inputs[0].layout.kinds) for each in arguments_of(call)] for call in calls]
+    found = [accumulator(*each, groups, rules) for each in zip(calls, types, strict=True)]
+    for number, (open_rows, layout, feeds) in enumerate(inputs):
+        with closing(open_rows(groups.first, groups.last)) as stream:
+            while len(rows := await stream.next_rows()):
+                batch = Batch(rows, layout)
+                for feed, (call, arguments) in enumerate(feeds):
+                    guard.check()
+                    found[call].add(Rows(rows.times, tuple(map(batch.column, arguments, types[call]))), (number, feed))
+                    guard.track_memory(found[call], found[call].size_bytes)
+    columns = tuple([each.result() for each in found])
+    for each in found:
+        guard.track_memory(each, 0)
+    return Rows(times, (*columns, Column(groups.lasts)))

@@ -1,0 +1,194 @@
+"""SELECT LAST: a row for each series with its last point. Many series are read and formatted a column at a time."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from itertools import chain
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.pending import gather
+from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
+from iotdb_cluster.server.query.aggregate.aggregate_scan import last_points
+from iotdb_cluster.server.query.functions.cast import decimal_text, decimal_texts
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.predicates import PointFilters, Predicate
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.series_runs import SeriesRun
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
+from iotdb_cluster.sql.names import are_words
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
+from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import DECIMALS, Values, object_array
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, SeriesTable
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.paths import ROOT, series_path
+from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
+
+TEXT = DataType.TEXT
+COLUMNS = (OutputColumn("Timeseries", TEXT), OutputColumn("Value", TEXT), OutputColumn("DataType", TEXT))
+"""The column names of Apache IoTDB. The time of a row is the time of the point."""
+
+MANY_SERIES = 64
+"""Fewer series are faster one by one, because each step on a column has a fixed cost."""
+
+_BLOB = LogicalType.BLOB.name.encode()
+
+
+class _Cells(NamedTuple):
+    """What the rows of some measurements have in all devices."""
+
+    key_numbers: list[int]
+    names: list[bytes]
+    """As they follow the device in the column `Timeseries`."""
+    type_names: list[bytes]
+
+
+@dataclass(frozen=True, eq=False)
+class LastSeries:
+    """Series of SELECT LAST, in the order of their rows. Queries in several threads may share it."""
+
+    table: SeriesTable
+    group_of: Positions
+    """The data group of each series."""
+    names: Values
+    type_names: Values
+    _plans: dict[GroupId, AggregatePlan] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, runs: Sequence[SeriesRun], rules: Rules) -> "LastSeries":
+        """Arrange distinct series. The work for their measurements is done once for all similar devices."""
+        keys: dict[ColumnKey, int] = {}
+        cells = _Cells([], [], [])
+        starts: dict[int, int] = {}
+        """For the id of the measurements of a run, where their cells begin."""
+
+        @cache
+        def name_of(measurement: str) -> bytes:
+            return _encoded(rules.path_text(series_path(ROOT, measurement)).removeprefix(ROOT))
+
+        kinds = [id(run.measurements) for run in runs]
+        for kind, run in dict(zip(kinds, runs, strict=True)).items():
+            starts[kind] = len(cells.names)
+            for each in run.measurements:
+                cells.key_numbers.append(keys.setdefault((each.name, each.data_type), len(keys)))
+                cells.names.append(name_of(each.name))
+                cells.type_names.append(each.sql_type.name.encode())
+        # The following arrays have an item for each device of each run, and are then repeated for its series.
+        sizes = np.array([len(run.devices) for run in runs], np.int64)
+        counts = np.array([len(run.measurements) for run in runs], np.int64).repeat(sizes)
+        devices, numbers = _numbered(list(chain.from_iterable([run.devices for run in runs])))
+        device_of = numbers.repeat(counts)
+        cell_of = ranges(np.array([starts[kind] for kind in kinds], np.int64).repeat(sizes), counts)
+        device_names = object_array(_device_names(devices, rules))
+        return cls(
+            SeriesTable(devices, list(keys), device_of, np.array(cells.key_numbers, np.int64)[cell_of]),
+            group_of=np.array([run.group for run in runs], np.int64).repeat(sizes).repeat(counts),
+            names=device_names[device_of] + object_array(cells.names)[cell_of],
+            type_names=object_array(cells.type_names)[cell_of],
+        )
+
+    def plan_of(self, group: GroupId) -> AggregatePlan:
+        """`last_value` of each series of a data group."""
+        if group not in self._plans:
+            table, own = self.table, self.group_of == group
+            series = []
+            for device, key in zip(table.device_of[own].tolist(), table.key_of[own].tolist(), strict=True):
+                name, data_type = table.keys[key]
+                series.append(KnownSeries(TimeseriesSchema(series_path(table.devices[device], name), data_type), group))
+            self._plans[group] = AggregatePlan.of_each(series, Function.LAST_VALUE)
+        return self._plans[group]
+
+
+def _numbered(devices: Sequence[str]) -> tuple[list[str], Positions]:
+    """The distinct devices, and the position of each given one among them."""
+    distinct = list(dict.fromkeys(devices))
+    if len(distinct) == len(devices):
+        return distinct, np.arange(len(devices))
+    positions = {device: at for at, device in enumerate(distinct)}
+    return distinct, np.array([positions[device] for device in devices], np.int64)
+
+
+def _device_names(devices: Sequence[str], rules: Rules) -> list[bytes]:
+    if are_words(devices):
+        return _encoded(" ".join(devices)).split(b" ")
+    return [_encoded(rules.path_text(device)) for device in devices]
+
+
+async def rows_of_few(sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules) -> Rows:
+    """A row for each series of a plan that has a point."""
+    times: list[int] = []
+    cells: list[tuple[bytes, bytes, bytes]] = []
+    for series, point in zip(plan.series, await last_points(sources, plan, condition), strict=True):
+        if point is not None:
+            times.append(point[0])
+            text = _text_of(point[1])
+            if series.schema.logical_type is LogicalType.BLOB:
+                text = _blob_text(text)
+            cells.append((_encoded(rules.path_text(series.path)), text, series.schema.type_name.encode()))
+    columns = [Column(object_array([row[place] for row in cells])) for place in range(len(COLUMNS))]
+    return Rows(np.array(times, np.int64), tuple(columns))
+
+
+async def rows_of_many(sources: Sources, series: LastSeries, condition: Predicate | None) -> Rows:
+    """A row for each series that has a point. The condition may only concern the time."""
+    points = LastPoints(series.table)
+    groups = sorted(set(series.group_of.tolist()))  # The first `np.unique` of a process would import `numpy.ma`.
+    await gather([_find_in_group(sources, series, group, condition, points) for group in groups])
+    texts = _texts_of(points)
+    blobs = np.flatnonzero(points.is_found & (series.type_names == _BLOB))
+    texts[blobs] = object_array([_blob_text(each) for each in texts[blobs]])
+    return Rows(points.times, (Column(series.names), Column(texts), Column(series.type_names))).where(points.is_found)
+
+
+async def _find_in_group(
+    sources: Sources, series: LastSeries, group: GroupId, condition: Predicate | None, points: LastPoints
+) -> None:
+    own, times = np.flatnonzero(series.group_of == group), PointFilters(condition).of(0)
+    if (times is None or is_time_range(times)) and sources.can_search_last_points(group):
+        await sources.find_last_points(group, points, own, *time_bounds(times))
+        return
+    plan = series.plan_of(group)
+    for at, known, point in zip(own.tolist(), plan.series, await last_points(sources, plan, condition), strict=True):
+        if point is not None:
+            points.is_found[at] = True
+            points.times[at], points.values[known.data_type][at] = point
+
+
+def _texts_of(points: LastPoints) -> Values:
+    """As `_text_of`, for all found points."""
+    table = points.series
+    texts = np.full(len(table), b"", object)
+    for data_type, every in points.values.items():
+        own = np.flatnonzero(points.is_found & table.has_type(data_type))
+        values = every[own]
+        if data_type in DECIMALS:
+            texts[own] = decimal_texts(values, data_type)
+        elif data_type is DataType.BOOLEAN:
+            texts[own] = np.where(values, b"true", b"false")
+        else:
+            texts[own] = values if data_type is TEXT else values.astype(np.bytes_)
+    return texts
+
+
+def _text_of(value: Any) -> bytes:
+    """A value as text, as INSERT accepts it. Only the quotes of TEXT are missing."""
+    if isinstance(value, bytes):
+        return value
+    if isinstance(value, np.floating):
+        return decimal_text(float(value), DataType.FLOAT if value.dtype == np.float32 else DataType.DOUBLE).encode()
+    return str(value).lower().encode()
+
+
+def _blob_text(value: bytes) -> bytes:
+    """Clients decode the column as UTF-8."""
+    return b"0x" + value.hex().encode()
+
+
+def _encoded(path: str) -> bytes:
+    return path.encode("utf-8", "surrogateescape")

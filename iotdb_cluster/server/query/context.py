@@ -1,0 +1,198 @@
+"""The limits of a query: deadline, memory, cancellation."""
+
+from collections.abc import Callable
+from datetime import UTC, tzinfo
+from typing import Protocol
+
+from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.errors import ErrorKind, RequestError, StatusCode
+from iotdb_cluster.server.query.assumptions import Assumptions
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.machine_memory import LargeQueries
+from iotdb_cluster.types.old_wording import QUERY_KILLED, QUERY_TIMEOUT
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.sizes import MIB
+
+CONSISTENCY_STRONG = "strong"
+
+CLIENT_CHECK_MS = 200
+"""A running query looks this often whether its client is still there."""
+
+MEMORY_CHECK_BYTES = 8 * MIB
+"""A query looks at the machine's memory whenever it has grown by so much. A smaller query is never refused."""
+COPIES_AT_ONCE = 2
+"""A sort or a join of batches briefly needs so many further copies of what it holds."""
+
+
+class QueryEnded(RequestError):
+    """The query was cancelled or closed while it ran."""
+
+    code = StatusCode.EXECUTE_STATEMENT_ERROR
+
+
+class QueryKilled(QueryEnded):
+    """KILL QUERY stopped the query."""
+
+    def __init__(self) -> None:
+        super().__init__(QUERY_KILLED)
+
+
+class QueryTooLong(RequestError):
+    """A call for rows took longer than `query_timeout_ms`."""
+
+    code = StatusCode.TIME_OUT
+    kind = ErrorKind.QUERY_TIMED_OUT
+
+
+class QueryTooLarge(RequestError):
+    """The query needs more memory than `query_memory_limit_mb`, or than the machine has left."""
+
+
+class Guard(Protocol):
+    """Stops a query that was cancelled, runs too long or needs too much memory. Operators call it between batches."""
+
+    def check(self) -> None:
+        """Raise `RequestError` if the query must stop."""
+
+    def track_memory(self, owner: object, size_bytes: int) -> None:
+        """Record how much memory an operator holds now. Raises `RequestError` if all together hold too much."""
+
+
+class QueryContext:
+    """Deadline, memory limit and cancellation of one query, and the settings of its session.
+
+    Any thread may call `end`. All other methods belong to the thread that runs the query. `consistency` is the level of
+    its reads. `zone` is the time zone for windows of days and months, and `precision` is the unit of the times of
+    points. `timeout_ms` is the timeout of the client, which can only shorten `query_timeout_ms`.
+    """
+
+    def __init__(
+        self,
+        query_id: int,
+        clock: Clock,
+        settings: Settings,
+        consistency: str | None,
+        zone: tzinfo = UTC,
+        precision: Precision = Precision.MS,
+        timeout_ms: int | None = None,
+        *,
+        others: LargeQueries | None = None,
+    ) -> None:
+        self.id = query_id
+        self.zone = zone
+        self.precision = precision
+        self.consistency = consistency or settings.read_consistency
+        self.clock = clock
+        self._timeout_ms = settings.query_timeout_ms
+        if timeout_ms is not None and timeout_ms > 0:
+            self._timeout_ms = min(timeout_ms, self._timeout_ms)
+        self._limit_mb = settings.query_memory_limit_mb
+        self._ended: RequestError | None = None
+        self._held: dict[int, int] = {}
+        self._held_bytes = 0
+        self._others = others
+        self._checked_bytes = 0
+        """What the query held when it last told the `others`."""
+        self.is_abandoned: Callable[[], bool] = lambda: False
+        """True if the client has disconnected."""
+        self._client_seen_ms = clock.now_ms()
+        self._admission: Admission | None = None
+        self._user: str | None = None
+        self.has_begun = False
+        """True once the query has sent or written rows. An overloaded node then delays it, but does not refuse it."""
+        self.present: int | None = None
+        """The time beyond which no value holds. None stands for the time of day at which the query is planned."""
+        self.rise_gap: int | None = None
+        """The longest gap that `increase` bridges if it has no 'max_gap'. Only continuous queries have such a bound."""
+        self.assumptions = Assumptions()
+        self.deadline = Deadline(0)
+        self.begin_call()
+
+    @property
+    def is_strong(self) -> bool:
+        """True when reads are linearizable."""
+        return self.consistency == CONSISTENCY_STRONG
+
+    @property
+    def left_ms(self) -> int:
+        """The remaining time of the current call."""
+        return self.deadline.left_ms(self.clock.now_ms())
+
+    def begin_call(self) -> None:
+        """Set a new deadline: `query_timeout_ms` is a limit for each call, not for the whole query."""
+        self.deadline = Deadline.after(self.clock, self._timeout_ms)
+
+    def take_turns(self, admission: Admission, user: str | None, *, is_heavy: bool = False) -> None:
+        """Make each call wait for a place as soon as it turns out to be heavy. `user` is None for another node."""
+        self._admission = admission
+        self._user = user
+        self._wait_if_heavy(is_known=is_heavy)
+
+    def begin_writing(self) -> None:
+        """A statement that has begun to write finishes, even if its client leaves."""
+        self.has_begun = True
+        self.is_abandoned = lambda: False
+
+    def end(self, why: str) -> None:
+        """Make the query fail at its next check. The first reason counts."""
+        if self._ended is None:
+            self._ended = QueryEnded(why)
+
+    def kill(self) -> None:
+        """As `end`, for KILL QUERY."""
+        self._ended = self._ended or QueryKilled()
+
+    def check(self) -> None:
+        """Raise `QueryEnded`, `QueryTooLong` or `Overloaded` if the query must stop.
+
+        This may wait for other queries, so the caller must hold no lock that they need.
+        """
+        self._check_end()
+        self._wait_if_heavy()
+
+    def _wait_if_heavy(self, *, is_known: bool = False) -> None:
+        ticket = None if self._admission is None else self._admission.ticket
+        if ticket is None:
+            return
+        ticket.move_if_long()
+        if is_known or ticket.needs_place():
+            ticket.take_place(self._user, self.left_ms, has_begun=self.has_begun, check=self._check_end)
+
+    def _check_end(self) -> None:
+        now_ms = self.clock.now_ms()
+        if now_ms - self._client_seen_ms >= CLIENT_CHECK_MS:
+            self._client_seen_ms = now_ms
+            if self.is_abandoned():
+                self.end("the client has disconnected")
+        if self._ended is not None:
+            raise self._ended
+        if self.deadline.has_passed(now_ms):
+            raise QueryTooLong(
+                f"no rows within {self._timeout_ms} ms ({QUERY_TIMEOUT} or the client's timeout): ask for less at once"
+            )
+
+    def track_memory(self, owner: object, size_bytes: int) -> None:
+        """Record how much memory an operator holds now. Raises `QueryTooLarge` if all together exceed the limit."""
+        self._held_bytes += size_bytes - self._held.get(id(owner), 0)
+        self._held[id(owner)] = size_bytes
+        if self._held_bytes > self._limit_mb * MIB:
+            raise QueryTooLarge(
+                f"the query holds {self._held_bytes // MIB} MB, query_memory_limit_mb is {self._limit_mb}: "
+                "select fewer series or a shorter time at once, or add GROUP BY DEVICE "
+                "(ALIGN BY DEVICE in the current dialect)"
+            )
+        if self._others is not None and abs(self._held_bytes - self._checked_bytes) >= MEMORY_CHECK_BYTES:
+            self._check_machine(self._others)
+
+    def _check_machine(self, others: LargeQueries) -> None:
+        """Each query has a limit, but many at once could take all memory, and the kernel would kill the node."""
+        has_grown = self._held_bytes > self._checked_bytes
+        self._checked_bytes = self._held_bytes if self._held_bytes >= MEMORY_CHECK_BYTES else 0
+        all_mb = others.note(self, self._checked_bytes // MIB)
+        if has_grown and (memory := others.read_memory()).spare_mb < COPIES_AT_ONCE * all_mb:
+            others.note(self, 0)
+            raise QueryTooLarge(
+                f"large queries hold {all_mb:,} MB, and the node has only {memory.available_mb:,} of its "
+                f"{memory.total_mb:,} MB of memory left: try again when fewer queries run, or select less at once"
+            )

@@ -1,0 +1,212 @@
+"""The open queries of clients on this node. Their number and their idle time are limited."""
+
+import itertools
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.errors import Busy, RequestError
+from iotdb_cluster.server.query.answer import Answer
+from iotdb_cluster.server.query.context import QueryContext, QueryKilled
+from iotdb_cluster.server.query.remote.calls import RunningQuery
+from iotdb_cluster.server.query.rows import Rows
+
+
+class NoSuchQuery(RequestError):
+    """The session has no open query with this id."""
+
+
+class OpenQuery:
+    """One query of one session. Only one call at a time may use it.
+
+    `end` closes it at once if no call uses it. Otherwise the call closes it when it returns, because a stream must not
+    be closed while a call reads from it.
+    """
+
+    def __init__(
+        self, context: QueryContext, session_id: int, statement_id: int, user: str, listed: RunningQuery
+    ) -> None:
+        """`listed` is what SHOW QUERIES tells about it when it begins."""
+        self.context = context
+        self.session_id = session_id
+        self.statement_id = statement_id
+        self.user = user
+        self.listed = listed
+        self.opened_at_ms = self.last_used_ms = 0
+        self.is_beyond_limit = False
+        self.answer: Answer | None = None
+        """None until the query is planned, and after it was closed."""
+        self._guard = threading.Lock()
+        self._is_used = False
+        self._is_ended = False
+
+    @property
+    def id(self) -> int:
+        """The id that the client uses."""
+        return self.context.id
+
+    @contextmanager
+    def using(self) -> Iterator[None]:
+        """Reserve the query for one call. Raises if another call uses it. If the call fails, the query ends."""
+        with self._guard:
+            if self._is_used:
+                raise RequestError(f"another call is fetching from query {self.id}")
+            self._is_used = True
+        try:
+            yield
+        except BaseException:
+            self._is_ended = True
+            raise
+        finally:
+            with self._guard:
+                self._is_used = False
+                is_over = self._is_ended
+            if is_over:
+                self._close()
+
+    async def page(self, count: int, max_bytes: int) -> Sequence[Rows]:
+        """The next `count` rows, or as many as fit. Without alignment, there is a page for each column."""
+        assert self.answer is not None, "only a planned query has pages"
+        self.context.check()
+        pages = self.answer.pages
+        return [await one.page(count, max_bytes // len(pages)) for one in pages]
+
+    @property
+    def is_at_end(self) -> bool:
+        """True if all rows were read. False may also mean that rows were not read to the end yet."""
+        answer = self.answer
+        return answer is not None and all(one.is_at_end for one in answer.pages)
+
+    def end(self, why: str) -> None:
+        """End the query. A call that uses it fails at its next check and then frees the memory."""
+        self.context.end(why)
+        with self._guard:
+            self._is_ended = True
+            if self._is_used:
+                return
+        self._close()
+
+    def _close(self) -> None:
+        answer, self.answer = self.answer, None
+        if answer is not None:
+            answer.close()
+
+
+class OpenQueries:
+    """All open queries. May be used from any thread."""
+
+    def __init__(self, clock: Clock, *, max_count: int, idle_ms: int) -> None:
+        self._clock = clock
+        self._max_count = max_count
+        self._idle_ms = idle_ms
+        self._guard = threading.Lock()
+        self._ids = itertools.count(1)
+        self._queries: dict[int, OpenQuery] = {}
+        self._killed: deque[int] = deque(maxlen=max_count)
+        """The last killed queries. Their clients learn the reason at their next call."""
+        self.in_standard_sql: Callable[..., list[RunningQuery]] = lambda user, listed_id, *, kill: []
+        """As `running`, for the queries of the node's PostgreSQL port."""
+
+    def __len__(self) -> int:
+        return len(self._queries)
+
+    def new_id(self) -> int:
+        """A new query id. It is unique until the node restarts."""
+        with self._guard:
+            return next(self._ids)
+
+    def add(self, query: OpenQuery, *, is_urgent: bool = False) -> None:
+        """Add an open query. Raises `Busy` at the limit.
+
+        A query that `is_urgent` helps to end others. Each session may have one beyond the limit.
+        """
+        self.expire()
+        query.opened_at_ms = query.last_used_ms = self._clock.now_ms()
+        with self._guard:
+            if len(self._queries) < self._max_count:
+                self._queries[query.id] = query
+                return
+        if is_urgent:
+            why = "a later SHOW QUERIES has replaced it, because query_open_max_count is reached"
+            self._end_where(lambda other: other.is_beyond_limit and other.session_id == query.session_id, why)
+            query.is_beyond_limit = True
+            with self._guard:
+                self._queries[query.id] = query
+            return
+        raise Busy(f"{self._max_count} queries are open, which is query_open_max_count: close one, then try again")
+
+    def find(self, session_id: int, query_id: int) -> OpenQuery:
+        """The open query with this id. Raises `NoSuchQuery` if it has ended or belongs to another session."""
+        self.expire()
+        with self._guard:
+            query = self._queries.get(query_id)
+            if query is None or query.session_id != session_id:
+                if query_id in self._killed:
+                    raise QueryKilled
+                raise NoSuchQuery(f"query {query_id} is not open: it has ended, was closed, or was idle too long")
+            query.last_used_ms = self._clock.now_ms()
+            return query
+
+    def end(self, query: OpenQuery, why: str) -> None:
+        """End a query and remove it."""
+        with self._guard:
+            self._queries.pop(query.id, None)
+        query.end(why)
+
+    def end_statement(self, session_id: int, statement_id: int) -> None:
+        """End the queries of a statement."""
+        self._end_where(
+            lambda query: (query.session_id, query.statement_id) == (session_id, statement_id),
+            "the statement was closed",
+        )
+
+    def end_query(self, session_id: int, query_id: int, why: str) -> None:
+        """End a query by its id. Does nothing if it is not open."""
+        query = self._queries.get(query_id)
+        if query is not None and query.session_id == session_id:
+            self.end(query, why)
+
+    def end_finished(self, session_id: int, query_id: int) -> bool:
+        """End a query if all its rows were read. Returns whether that was so."""
+        query = self._queries.get(query_id)
+        if query is None or query.session_id != session_id or not query.is_at_end:
+            return False
+        self.end(query, "it came to its end")
+        return True
+
+    def running(self, user: str = "", listed_id: str = "", *, kill: bool = False) -> list[RunningQuery]:
+        """The open queries of a user, or of all users if it is empty; only one of them if its id is given.
+
+        With `kill`, they end.
+        """
+        standard = self.in_standard_sql(user, listed_id, kill=kill)
+        now_ms = self._clock.now_ms()
+        with self._guard:
+            found = [
+                query
+                for query in self._queries.values()
+                if user in ("", query.user) and listed_id in ("", query.listed.id)
+            ]
+            if kill:
+                self._killed.extend(query.id for query in found)
+        if kill:
+            for query in found:
+                query.context.kill()
+                self.end(query, "it was killed")
+        return [replace(query.listed, elapsed_ms=now_ms - query.opened_at_ms) for query in found] + standard
+
+    def end_session(self, session_id: int) -> None:
+        """End the queries of a session."""
+        self._end_where(lambda query: query.session_id == session_id, "the session was closed")
+
+    def expire(self) -> None:
+        """End the queries that were idle for too long."""
+        oldest_ms = self._clock.now_ms() - self._idle_ms
+        self._end_where(lambda query: query.last_used_ms < oldest_ms, "idle for longer than reader_idle_ms")
+
+    def _end_where(self, unwanted: Callable[[OpenQuery], bool], why: str) -> None:
+        for query in filter(unwanted, list(self._queries.values())):
+            self.end(query, why)

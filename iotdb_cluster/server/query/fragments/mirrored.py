@@ -1,0 +1,98 @@
+"""Reads for the mirrored calls. Their callers look for a database in the group of its name, even if it is spread."""
+
+from collections.abc import Sequence
+from itertools import count
+
+from iotdb_cluster.cluster.datagroup.readers import RemoteReader
+from iotdb_cluster.errors import WrongGroup
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.fragments.open_rows import OpenRows
+from iotdb_cluster.server.query.fragments.series_checks import check_type
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.operators.streams import Computed, Mapped, RowStream
+from iotdb_cluster.server.query.predicates import time_range
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.query.scan.row_scan import scan_rows
+from iotdb_cluster.server.query.scan.slot_checks import databases_met
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.storage.columns.filters import check_filter, fulfilled, time_bounds
+from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.identity import GroupId, NodeId
+from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+
+
+class OpenSeries(RemoteReader):
+    """A series that a caller has named. It is read anew for each time."""
+
+    opened_by = "querySingleSeriesByTimestamp"
+
+    def __init__(self, group: GroupId, requester: NodeId, query_id: int, path: str, data_type: DataType) -> None:
+        super().__init__(group, requester, query_id)
+        self.path = path
+        self.data_type = data_type
+
+
+class OpenPoints(OpenRows):
+    opened_by = "querySingleSeries"
+
+
+class MirroredReads:
+    """Finds and reads series as a query does."""
+
+    def __init__(self, node: NodeParts) -> None:
+        self._node = node
+        self._query_ids = count(-1, -1)
+        """The queries of clients have positive ones."""
+
+    async def series_of(self, group: GroupId, path: str) -> Sequence[TimeseriesSchema]:
+        """The sorted matches in the databases whose names belong to a group, or in the spread one that has the path.
+
+        Raises `WrongGroup` if the path lies in a database of another group, and that may be due to a move.
+        """
+        cluster, context, pattern = self._node.cluster, self._context(), Pattern.parse(path)
+
+        def is_own(database: str) -> bool:
+            return cluster.group_of_database(database) == group or cluster.is_spread(path)
+
+        if not ((database := cluster.state.database_of(path)) and is_own(database)):
+            await cluster.catch_up(context.deadline)
+        own = list(filter(is_own, databases_met(cluster.state, pattern)))
+        if not own and cluster.state.database_of(path) and cluster.state.moves.newest:
+            raise WrongGroup(f"{path} is not held by the data group of header {group}")
+        patterns = [".".join((each, *pattern.nodes[len(nodes_of(each)) :])) for each in own]
+        catalog = await CatalogReader(self._node, context).find(patterns)
+        found = [each.schema for series in catalog.values() for each in series if pattern.matches(each.path)]
+        return sorted(found, key=lambda schema: schema.path)
+
+    def points(self, asked: OpenSeries, stream: RowStream, context: QueryContext | None = None) -> OpenPoints:
+        return OpenPoints(asked.group, asked.requester, asked.query_id, context or self._context(), stream, None)
+
+    async def spread_points(self, asked: OpenSeries, condition: Filter | None) -> OpenPoints:
+        """Open a series of a spread database. One that does not exist has no points."""
+        context, types = self._context(), (asked.data_type,)
+
+        def matching(rows: Rows) -> Rows:
+            points = Points(rows.times, rows.columns[0].values)
+            return rows if condition is None else rows.where(fulfilled(condition, points, asked.data_type))
+
+        async def attempt() -> OpenPoints:
+            finder = CatalogReader(self._node, context)
+            series = (await finder.spread_series([asked.path])).get(asked.path, ())
+            check_type(series[0].schema if series else None, asked.data_type)
+            if condition is not None:
+                check_filter(condition, asked.data_type if series else None)
+            sources, times = Sources(self._node, context, finder.members), time_range(*time_bounds(condition))
+            rows = scan_rows(sources, series, times, [0]) if series else Computed(types, ())
+            found = self.points(asked, Mapped(rows, types, matching, sources.close), context)
+            await found.pages.read_ahead_to_end()
+            return found
+
+        return await self._node.group_client.retry_while_moving(attempt, context.deadline)
+
+    def _context(self) -> QueryContext:
+        node = self._node.context
+        return QueryContext(next(self._query_ids), node.clock, node.settings, None, others=node.large_queries)

@@ -1,0 +1,60 @@
+"""The reader behind `openRows`: another node reads its rows page by page."""
+
+import threading
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.readers import RemoteReader
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.pending import drive
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.operators.streams import Pages, RowStream
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.types.identity import GroupId, NodeId
+
+
+class OpenRows(RemoteReader):
+    """Rows that `openRows` has opened. Only one call at a time reads them. They have a `QueryContext` of their own."""
+
+    opened_by = "openRows"
+
+    def __init__(
+        self,
+        group: GroupId,
+        requester: NodeId,
+        query_id: int,
+        context: QueryContext,
+        stream: RowStream,
+        limit: int | None,
+    ) -> None:
+        super().__init__(group, requester, query_id)
+        self._context = context
+        self.pages = Pages(stream)
+        self._left = limit
+        self._using = threading.Lock()
+        self._closing = False
+
+    def next_page(self, max_rows: int, max_bytes: int, deadline: Deadline) -> tuple[Rows, bool]:
+        """The next rows, and whether they are the last. Raises if the reader was closed or the deadline has passed."""
+        with self._using:
+            if self._closing:
+                raise RequestError("the rows were closed")
+            self._context.deadline, clock = deadline, self._context.clock
+            count = max_rows if self._left is None else min(max_rows, self._left)
+            rows = drive(self.pages.page(count, max_bytes), clock)
+            if self._left is not None:
+                self._left -= len(rows)
+            # A full page usually has a next one. After a shorter page, read ahead: it saves the other node a call.
+            is_last = self._left == 0 or (len(rows) < max_rows and drive(self.pages.read_ahead_to_end(), clock))
+        if self._closing:
+            self.close()
+        return rows, is_last
+
+    def close(self) -> None:
+        """Free files and memory. If a call is reading, it does so when it ends, so this method never waits."""
+        self._closing = True
+        self._context.end("the other node has ended the query")
+        if self._using.acquire(blocking=False):
+            try:
+                self.pages.close()
+            finally:
+                self._using.release()

@@ -1,0 +1,274 @@
+"""Answers calls for series, rows and aggregates from the data groups of this node (extension, data port)."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from functools import partial, reduce
+
+import numpy as np
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.replication.runtime import unknown_group
+from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
+from iotdb_cluster.protocol.payloads.schemas import encode_schemas
+from iotdb_cluster.server.query.aggregate.aggregators import Aggregator, SequentialAggregator, stored_aggregator
+from iotdb_cluster.server.query.aggregate.local_aggregator import local_aggregator
+from iotdb_cluster.server.query.aggregate.local_series import LocalSeries, WantedSeries
+from iotdb_cluster.server.query.context import Guard, QueryContext, QueryTooLarge
+from iotdb_cluster.server.query.fragments.open_rows import OpenRows
+from iotdb_cluster.server.query.fragments.series_checks import check_series
+from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates, result_type
+from iotdb_cluster.server.query.functions.windows import Grid
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.operators.merge import MergeByTime
+from iotdb_cluster.server.query.operators.streams import project
+from iotdb_cluster.server.query.predicates import PointFilters, tested_positions
+from iotdb_cluster.server.query.remote import calls
+from iotdb_cluster.server.query.remote.aggregate_bytes import MAX_CELLS, encode_aggregates
+from iotdb_cluster.server.query.remote.last_point_bytes import encode_last_points
+from iotdb_cluster.server.query.remote.listing_bytes import decode_listing, encode_rows
+from iotdb_cluster.server.query.result_bytes import packed_rows
+from iotdb_cluster.server.query.scan.devices import read_page
+from iotdb_cluster.server.query.scan.listings import held_rows
+from iotdb_cluster.server.query.scan.row_scan import skip_unmatched
+from iotdb_cluster.server.query.scan.scan_checks import check_scan
+from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable, slots_here
+from iotdb_cluster.server.query.scan.sources import LocalRows, batch_rows, open_held_devices
+from iotdb_cluster.sql.statements import ConsistencyLevel
+from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.timeseries.read.extent import Extent
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
+from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.lost_files import DatabaseChanges
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import check_not_widened
+
+MAX_SERIES = 100_000
+"""The most series in one call."""
+
+
+class Fragments:
+    """Handles the calls in `query/remote/calls.py`."""
+
+    def __init__(self, node: NodeParts) -> None:
+        self._node = node
+
+    async def find_series(self, request: calls.SeriesRequest) -> calls.SeriesAnswer:
+        """The matching series, or the rows of a listing. Raises `SlotMoving` if a slot cannot be read here."""
+        for pattern in request.patterns:
+            paths.check_pattern(pattern)
+        context = self._context(request)
+        member = await self._level(request, context.deadline, request.slots)
+        store, patterns, slots = member.store, request.patterns, set(request.slots)
+        has_versions = supports(self._node.cluster.state.format, Feature.DEVICE_SCANS)
+        version = store.schema_version if has_versions else None
+        if request.listing is None:
+            found = [encode_schemas(store.series(each, in_creation_order=True, by_alias=True)) for each in patterns]
+        else:
+            listing = decode_listing(request.listing)
+            found = [encode_rows(await held_rows(member, each, listing, slots, context)) for each in patterns]
+        check_known(member, slots, request.slot_count)
+        check_held(member, request.slots)
+        return calls.SeriesAnswer(found, version)
+
+    async def scan_devices(self, request: calls.ScanRequest) -> DevicePage:
+        """The first page of a scan. Raises `SlotMoving` if a slot cannot be read here."""
+        check_scan(request.scan)
+        paths.check_database(request.database)
+        if not all(paths.is_prefix(request.database, device) for device in request.scan.devices):
+            raise MalformedInput(f"scanDevices: a device does not lie in {request.database}")
+        context = self._context(request)
+        member = await self._level(request, context.deadline, request.slots)
+        return read_page(self._node, member, request, context)
+
+    async def changed_times(self, request: calls.ChangesRequest) -> DatabaseChanges | None:
+        """None if the group has nothing of the database. Raises `SlotMoving` if a slot cannot be read here."""
+        member = await self._level(request, self._deadline(request.timeout_ms), request.slots)
+        has_database = request.database in member.store.databases()
+        backlog = member.store.changes_of(request.database).backlog
+        if losses := member.store.losses_of(request.database):
+            self._node.cluster.ready_state().require(Feature.LOST_FILES)
+        check_held(member, request.slots)
+        check_known(member, request.slots, request.slot_count)
+        return DatabaseChanges(backlog, losses) if has_database else None
+
+    async def last_points(self, request: calls.LastPointsRequest) -> bytes:
+        """The last points of the first series, encoded. Raises `SlotMoving` if a slot cannot be read here."""
+        series, context = request.series, self._context(request)
+        for device in series.devices:
+            paths.check_device(device)
+        member = await self._level(request, context.deadline)
+        known = (paths.series_path(device, paths.WILDCARD) for device in series.devices)
+        slots = {slot for path in known for slot in slots_here(self._node, member, path)}
+        await check_readable(self._node, member, sorted(slots), context.deadline, is_strong=context.is_strong)
+        points, open_devices = LastPoints(series), partial(open_held_devices, self._node, member)
+        LastPointSearch(points, open_devices, request.first, request.last, context.check).run(np.arange(len(series)))
+        return encode_last_points(points, self._node.page_max_bytes)
+
+    async def windows(self, request: calls.WindowsRequest) -> Sequence[bytes]:
+        """Partial aggregates of some series, encoded. If one series fails, the whole call does."""
+        grid = Grid.of(request.windows)
+        if grid.count * len(request.series) > MAX_CELLS:
+            raise QueryTooLarge(f"{grid.count} windows of {len(request.series)} series: {MAX_CELLS} go into one call")
+        for one in request.series:
+            _check_functions(one)
+        context = self._context(request)
+        member = await self._level(request, context.deadline)
+        left = self._node.page_max_bytes
+        for one in request.series:
+            await check_series(self._node, member, one.path, one.data_type, context.deadline)
+        aggregates = await _aggregate(member.store, request.series, grid, context)
+        found: list[bytes] = []
+        for position, one in enumerate(request.series):
+            check_held(member, slots_here(self._node, member, one.path))
+            found.append(encode_aggregates(aggregates[position].alone))
+            left -= len(found[-1])
+            if left < 0:
+                raise QueryTooLarge("the aggregates are larger than one answer: select fewer series at once")
+        return found
+
+    async def extent(self, request: calls.ExtentRequest) -> calls.ExtentAnswer:
+        """The amount of data of some series, for EXPLAIN."""
+        for path, _, _ in request.reads:
+            paths.check_series(path)
+        member = await self._level(request, self._deadline(request.timeout_ms))
+        found = extent_of_reads(member.store, request.reads)
+        for path, _, _ in request.reads:
+            check_held(member, slots_here(self._node, member, path))
+        return found
+
+    async def open_rows(self, request: calls.RowsRequest) -> calls.RowsPage:
+        """Open a reader and return its first page. The condition and the limit are applied here, to send fewer rows."""
+        _check_rows(request)
+        condition, context = request.condition, self._context(request)
+        member = await self._level(request, context.deadline)
+        readers: dict[int, SeriesReader] = {}
+        filters = PointFilters(condition)
+        # If no value is tested, `limit` rows of each series are enough.
+        count = batch_rows(None if tested_positions(condition) else request.limit)
+        try:
+            for position, (path, data_type) in enumerate(request.series):
+                await check_series(self._node, member, path, data_type, context.deadline)
+                readers[position] = _open_series(member.store, path, data_type, filters.of(position))
+                check_held(member, slots_here(self._node, member, path))
+            skip_unmatched(readers, condition)
+        except BaseException:
+            for reader in readers.values():
+                reader.close()
+            raise
+        sources = [LocalRows(data_type, readers[at], count) for at, (_, data_type) in enumerate(request.series)]
+        stream = project(MergeByTime(sources, context), condition, range(request.wanted))
+        context.has_begun = True
+        rows = OpenRows(member.group, request.requester, request.query_id, context, stream, request.limit)
+        return self._page(self._node.readers.open(rows), rows, request.max_rows, context.deadline)
+
+    def next_rows(self, group: GroupId, reader: int, max_rows: int, timeout_ms: int) -> calls.RowsPage:
+        """The next page of a reader. Raises if the reader has ended or was idle for too long."""
+        rows = self._node.readers.find(group, reader, OpenRows)
+        return self._page(reader, rows, max_rows, self._deadline(timeout_ms))
+
+    def _page(self, reader: int, rows: OpenRows, max_rows: int, deadline: Deadline) -> calls.RowsPage:
+        """The reader ends with its last page. It also ends with an error, because it may have lost rows by that."""
+        is_last = True
+        try:
+            page, is_last = rows.next_page(batch_rows(max(1, max_rows)), self._node.page_max_bytes, deadline)
+        finally:
+            if is_last:
+                self._node.readers.mark_ended(reader)
+        return calls.RowsPage(None if is_last else reader, packed_rows(page, rows.pages.data_types))
+
+    def _deadline(self, timeout_ms: int) -> Deadline:
+        settings, clock = self._node.context.settings, self._node.context.clock
+        return Deadline.after(clock, min(max(0, timeout_ms), settings.query_timeout_ms))
+
+    def _context(self, request: calls.ReadRequest) -> QueryContext:
+        """Callers do not cancel a call, so an abandoned one ends at its deadline."""
+        node = self._node.context
+        context = QueryContext(0, node.clock, node.settings, request.consistency, others=node.large_queries)
+        context.deadline = self._deadline(request.timeout_ms)
+        context.take_turns(node.admission, None)
+        return context
+
+    async def _level(
+        self, request: calls.ReadRequest, deadline: Deadline, slots: Sequence[Slot] = ()
+    ) -> DataGroupMember:
+        """The member that a request is for, after it has caught up as the request demands.
+
+        Raises `NoReplica` if this node has none, and `SlotMoving` if one of the slots cannot be read here.
+        """
+        try:
+            consistency = ConsistencyLevel(request.consistency)
+        except ValueError:
+            raise MalformedInput(f"consistency {request.consistency[:60]!r} is not one of strong, mid, weak") from None
+        member = self._node.groups.serving(request.group)
+        if member is None:
+            raise unknown_group(request.group)
+        await member.catch_up(deadline, consistency.value)
+        is_strong = consistency is ConsistencyLevel.STRONG
+        await check_readable(self._node, member, slots, deadline, is_strong=is_strong)
+        return member
+
+
+def extent_of_reads(store: GroupStore, reads: Sequence[calls.Read]) -> calls.ExtentAnswer:
+    """The amount of data that some reads would find in a store."""
+    found = reduce(Extent.with_more, [store.extent(*read) for read in reads], Extent())
+    return calls.ExtentAnswer(len(found.files), found.rows_in_files, found.rows_in_memory)
+
+
+async def _aggregate(
+    store: GroupStore, series: Sequence[calls.WindowsOfSeries], grid: Grid, guard: Guard
+) -> Mapping[int, SeriesAggregates]:
+    """The partial aggregates of the points of each series that fulfil its condition."""
+
+    def one_by_one(position: int) -> Aggregator:
+        one = series[position]
+        read = partial(_open_series, store, one.path, one.data_type)
+        last_point = partial(store.last_point, one.path, one.data_type)
+        return stored_aggregator(one, position, grid.windows, read, last_point, guard)
+
+    by_condition: dict[Filter | None, list[WantedSeries]] = {}
+    for position, one in enumerate(series):
+        wanted = WantedSeries(position, *paths.split_series(one.path), one.data_type, one.functions)
+        by_condition.setdefault(one.condition, []).append(wanted)
+    aggregators: list[Aggregator] = []
+    for condition, members in by_condition.items():
+        local = LocalSeries(members)
+        begin = partial(store.open_devices, local.devices, len(members))
+        aggregators.append(local_aggregator(local, condition, grid.windows, begin, one_by_one, guard))
+    with closing(SequentialAggregator(aggregators)) as aggregator:
+        return await aggregator.aggregate(grid)
+
+
+def _check_functions(series: calls.WindowsOfSeries) -> None:
+    """Raise for an invalid path, or for a function that does not accept the type of the series."""
+    paths.check_series(series.path)
+    for function in series.functions:
+        try:
+            result_type(function, series.data_type)
+        except RequestError as refusal:
+            raise ValueRefused(refusal.message) from refusal
+
+
+def _check_rows(request: calls.RowsRequest) -> None:
+    """Raise for an invalid request."""
+    if not 0 < request.wanted <= len(request.series) <= MAX_SERIES:
+        raise MalformedInput(f"openRows: {request.wanted} wanted of {len(request.series)} series, at most {MAX_SERIES}")
+    if request.limit is not None and request.limit < 1:
+        raise MalformedInput(f"openRows: a limit of {request.limit} rows, expected 1 or more")
+    for path, _ in request.series:
+        paths.check_series(path)
+
+
+def _open_series(store: GroupStore, path: str, data_type: DataType, condition: Filter | None) -> SeriesReader:
+    """Open a series. Raises if it was deleted and created again with another type after the caller found it."""
+    reader = store.open_series(path, condition)
+    if reader.data_type not in (None, data_type):
+        reader.close()
+        check_not_widened(path, data_type, reader.data_type)
+        raise RequestError(f"{path} was created again with another type than {data_type.name}: repeat the query")
+    return reader

@@ -1,0 +1,137 @@
+"""Cells: the stretches of time between all borders of some windows.
+
+Cells never overlap, and leave no time out, whatever the windows do. The result of a window is the sum of its cells.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.server.query.functions.windows import Groups
+from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions, Runs
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.storage.timeseries.read.chunks import searched
+from iotdb_cluster.types.precision import GREATEST_TIME
+
+Amounts = NDArray[np.float64]
+
+
+class TimeRange(NamedTuple):
+    """The range of a query. It has the points from `first` to `last`, and the time from `start` to `end`.
+
+    `time < 10` and `time <= 10` both end at 10. They differ only in the point at that time.
+    """
+
+    first: int
+    last: int
+    start: int
+    end: int
+    has_end: bool = True
+    """False if the statement names no end, so that only the present limits the range."""
+
+    @property
+    def is_empty(self) -> bool:
+        return self.start > self.end or self.first > self.last + 1
+
+    def until(self, time: int) -> "TimeRange":
+        """The part up to a time. It leaves room for the border after its last point."""
+        time = min(time, GREATEST_TIME - 2)
+        return self._replace(last=min(self.last, time), end=min(self.end, time))
+
+
+class Cells:
+    """The cells of some windows within a range that is not empty. At least one window begins up to its end.
+
+    Cell k lasts from `edges[k]` to `edges[k + 1]`. It has the points from `firsts[k]` on and before `firsts[k + 1]`.
+    So a point on an edge lies in one of the two cells there, as the query says.
+    """
+
+    def __init__(self, windows: Groups, within: TimeRange, *, is_left_open: bool) -> None:
+        starts = windows.starts[windows.starts <= within.last + 1]
+        stops = np.minimum(windows.lasts[: len(starts)], within.last + 1) + 1
+        borders = np.union1d(starts, stops)
+        self.firsts: Times = borders.clip(within.first, within.last + 1)
+        self.edges: Times = (borders - is_left_open).clip(within.start, within.end)
+        self.count = len(borders) - 1
+        self._begins, self._ends = borders.searchsorted(starts), borders.searchsorted(stops)
+        self._windows = windows.count
+
+    def is_in_window(self, times: Times) -> Mask:
+        """False for the points between two windows. All times lie in the cells."""
+        cells = self.firsts.searchsorted(times, "right") - 1
+        found: Mask = self._begins.searchsorted(cells, "right") > self._ends.searchsorted(cells, "right")
+        return found
+
+    def by_window(self, amounts: Amounts) -> Amounts:
+        """Add up a table with a row for each series and a column for each cell. Windows after the range get 0."""
+        offsets = self.count * np.arange(len(amounts))[:, np.newaxis]
+        runs = Runs((offsets + self._begins).ravel(), (offsets + self._ends).ravel())
+        found = np.zeros((len(amounts), self._windows))
+        found[:, : len(self._begins)] = runs.reduced("sum", amounts.ravel()).reshape(len(amounts), -1)
+        return found
+
+
+class CellRuns:
+    """The times of the points of several series, divided into a run for each series and cell that has any.
+
+    The series follow each other, and each ends at its position in `ends`. All times lie in the cells.
+    """
+
+    def __init__(self, cells: Cells, times: Times, ends: Positions) -> None:
+        begins = np.append(0, ends[:-1])
+        (filled,) = (ends > begins).nonzero()
+        begins, ends = begins[filled], ends[filled]
+        low, high = (cells.firsts.searchsorted(times[at], "right") - 1 for at in (begins, ends - 1))
+        counts = high - low + 1
+        numbers = ranges(low, counts)
+        starts = searched(times, begins.repeat(counts), ends.repeat(counts), cells.firsts[numbers], "left")
+        stops = np.append(starts[1:], len(times))
+        has_points = stops > starts
+        self.times = times
+        self.series, self.cells = filled.repeat(counts)[has_points], numbers[has_points]
+        self.begins, self.lasts = starts[has_points], stops[has_points] - 1
+        self._steps: dict[int, tuple[Steps, Amounts]] = {}
+
+    def run_of(self, points: Positions) -> Positions:
+        return self.begins.searchsorted(points, "right") - 1
+
+    def steps(self, max_gap: int) -> tuple["Steps", Amounts]:
+        """The step from each point to the next one, and the time that values hold within each run.
+
+        The series of a device mostly share their times, so this is computed once for all of them.
+        """
+        if max_gap not in self._steps:
+            steps = Steps.between(self.times[:-1], self.times[1:], max_gap)
+            self._steps[max_gap] = steps, self.sums(steps.held)
+        return self._steps[max_gap]
+
+    def sums(self, amounts: Amounts) -> Amounts:
+        """The sum of each run, given an amount for each step. It clears those of the steps that leave a run."""
+        amounts[self.lasts[:-1]] = 0
+        if self.begins[-1] < len(amounts):
+            return np.add.reduceat(amounts, self.begins)
+        return np.append(np.add.reduceat(amounts, self.begins[:-1]), 0)  # The last run has no step.
+
+
+class Steps(NamedTuple):
+    """The steps between pairs of neighbouring points."""
+
+    held: Amounts
+    """How long the value of the earlier point holds."""
+    is_close: NDArray[np.bool_]
+    """True if the later point is within `max_gap`."""
+
+    @classmethod
+    def between(cls, earlier: Times, later: Times, max_gap: int) -> "Steps":
+        lengths, limit = time_between(earlier, later), np.uint64(max_gap)
+        is_close = lengths <= limit
+        lengths[~is_close] = limit
+        return cls(lengths.view(np.int64).astype(np.float64), is_close)
+
+
+def time_between(earlier: Times, later: Times) -> NDArray[np.uint64]:
+    """The difference of two i64 may overflow. Read as u64, the result is correct."""
+    found: NDArray[np.uint64] = (later - earlier).view(np.uint64)
+    return found

@@ -1,0 +1,298 @@
+"""Evaluates expressions a column at a time, with Arrow's functions.
+
+SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from functools import reduce
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from iotdb_cluster.server.query.functions.cast import ARROW_TYPES, cast
+from iotdb_cluster.server.query.functions.options import ExpressionRefused, flag
+from iotdb_cluster.server.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
+from iotdb_cluster.server.query.functions.series_functions import Series
+from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
+from iotdb_cluster.server.query.rows import Rows, empty_column, scattered
+from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.values import NATIVE, TIME, object_array
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
+
+_OPERATORS = {
+    "=": pc.equal, "!=": pc.not_equal, "<": pc.less, "<=": pc.less_equal, ">": pc.greater, ">=": pc.greater_equal,
+    "+": pc.add, "-": pc.subtract, "*": pc.multiply, "/": pc.divide, "negative": pc.negate, "abs": pc.abs,
+}  # fmt: skip
+_SIGNS = ("negative", "abs")
+
+
+def needs_all_rows(*expressions: Expression | None) -> bool:
+    """True if a function needs other rows, such as the previous one. Then all rows must be in memory."""
+    return any(
+        isinstance(part, Call) and part.name in SCALARS and SCALARS[part.name].is_whole
+        for expression in expressions
+        if expression is not None
+        for part in parts_of(expression)
+    )
+
+
+@value
+class Layout:
+    """The meaning of rows: the expression that each column stands for, the types, and how NaN compares."""
+
+    names: Sequence[Expression]
+    kinds: Mapping[Expression, SqlType]
+    nan_is_greatest: bool = False
+
+
+def constant_value(expression: Expression) -> Value:
+    """The value of an expression without series. Integers stay integers."""
+    kind_of(expression, {})
+    found = Batch(Rows(np.zeros(1, TIME), ()), Layout((), {})).computed(expression)
+    known: Value = (found if isinstance(found, pa.Scalar) else found[0]).as_py()
+    return known.decode("utf-8", "surrogateescape") if isinstance(known, bytes) else known
+
+
+class Batch:
+    """A batch of rows in which expressions can be evaluated. A part that occurs several times is computed once."""
+
+    def __init__(self, rows: Rows, layout: "Layout") -> None:
+        self.times = rows.times
+        self._columns = dict(zip(layout.names, rows.columns, strict=False))
+        self._kinds = layout.kinds
+        self._nan_is_greatest = layout.nan_is_greatest
+        self._arrays: dict[Expression, Array] = {}
+
+    def column(self, expression: Expression, data_type: DataType | None = None) -> Column:
+        """The values of an expression. Numbers become those of `data_type`, which a null constant gets, too."""
+        kind = kind_of(expression, self._kinds)
+        if kind is None:
+            return empty_column(len(self.times), DataType.BOOLEAN if data_type is None else data_type)
+        if data_type in NUMBERS and stored_as(kind) in NUMBERS and stored_as(kind) is not data_type:
+            column = self.column(expression)
+            if kind is DataType.INT64:
+                self._refuse_rounded(expression, self.computed(expression))
+            return Column(column.values.astype(NATIVE[data_type]), column.valid)
+        known = Column(self.times) if isinstance(expression, Time) else self._columns.get(expression)
+        if known is not None:
+            return known
+        found = self.computed(expression)
+        if kind is DataType.DOUBLE and pa.types.is_integer(found.type):
+            self._refuse_rounded(expression, found)
+        return _column(found, stored_as(kind), len(self.times))
+
+    def mask(self, condition: Expression) -> Mask:
+        """The rows at which a condition is true. Null counts as false."""
+        column = self.column(condition)
+        values: Mask = column.values if column.valid is None else column.values & column.valid
+        return values
+
+    def _refuse_rounded(self, expression: Expression, found: Array) -> None:
+        """Refuse a result in which DOUBLE would round a large integer of a series, or a time in nanoseconds."""
+        if not _is_rounded(found):
+            return
+        inputs = [self.computed(part) for part in parts_of(expression) if part in self._columns or part == Time()]
+        if any(pa.types.is_integer(each.type) and _is_rounded(each) for each in inputs):
+            raise ExpressionRefused(
+                f"{text_of(expression)[:200]}: the result is DOUBLE, which cannot hold this time or integer exactly. "
+                "Write CAST(... AS INT64) around an expression of whole numbers, or CAST(... AS DOUBLE) to round it"
+            )
+
+    def computed(self, expression: Expression) -> Array:
+        """The values of an expression as Arrow has them. A result of type DOUBLE may still be integers."""
+        if expression in self._arrays:
+            return self._arrays[expression]
+        known = self._columns.get(expression)
+        if known is not None:
+            found = _array(known, stored_as(self._kinds[expression]))
+        elif isinstance(expression, Time):
+            found = pa.array(self.times)
+        elif isinstance(expression, Constant):
+            return _scalar(expression)
+        elif isinstance(expression, Call):
+            try:
+                found = self._call(expression)
+            except (pa.ArrowInvalid, pa.ArrowNotImplementedError) as error:
+                message = str(error).splitlines()[0][:200]
+                raise ExpressionRefused(f"{text_of(expression)[:200]}: {message}") from None
+        else:
+            raise ExpressionRefused(f"{text_of(expression)} cannot be used here")
+        self._arrays[expression] = found
+        return found
+
+    def _call(self, call: Call) -> Array:
+        name = call.name
+        scalar = SCALARS.get(name)
+        if scalar is not None and scalar.is_whole:
+            return self._whole(call)
+        if name in COMPARISONS:
+            return self._compared(name, call)
+        arguments = [self.computed(each) for each in call.arguments]
+        if name in ARITHMETIC or (name in _SIGNS and stored_type(call, self._kinds) is DataType.DOUBLE):
+            return _arithmetic(name, arguments)
+        if scalar is not None:
+            first = self._full(arguments[0])
+            if name == "cast":
+                return cast(first, stored_type(call.arguments[0], self._kinds), stored_type(call, self._kinds))
+            return scalar.run(call, first, *arguments[1:])
+        return self._operation(call, arguments)
+
+    def _operation(self, call: Call, arguments: list[Array]) -> Array:
+        first = arguments[0]
+        match call.name.removeprefix("not "):
+            case "negative":
+                return signed(call, first)
+            case "and" | "or" as name:
+                return reduce(pc.and_kleene if name == "and" else pc.or_kleene, arguments)
+            case "not":
+                return pc.invert(first)
+            case "is null":
+                return pc.is_null(first)
+            case "is not null":
+                return pc.is_valid(first)
+            case "case":
+                return self._case(call, arguments)
+            case "in":
+                equal = [self._compared("=", call, place) for place in range(1, len(arguments))]
+                return _inverted(call, reduce(pc.or_kleene, equal))
+            case "between":
+                return _inverted(call, pc.and_kleene(self._compared(">=", call, 1), self._compared("<=", call, 2)))
+            case "like":
+                pattern = _like_pattern(arguments[1].as_py().decode(), call.option("escape", "\\"))
+                return _inverted(call, pc.match_like(as_text(first), pattern))
+            case "regexp":
+                return _inverted(call, pc.match_substring_regex(as_text(first), arguments[1].as_py().decode()))
+        raise ExpressionRefused(f"there is no function {call.name!r}")
+
+    def _compared(self, name: str, call: Call, place: int = 1) -> Array:
+        """Compare the first argument of a call with the one at `place`."""
+        first, second = call.arguments[0], call.arguments[place]
+        one, other = self.computed(first), self.computed(second)
+        if NULL in (first, second):
+            return _scalar(NULL)
+        compare = _OPERATORS[name]
+        try:
+            found = compare(one, other)
+        except pa.ArrowInvalid:
+            # One argument is a decimal, and Arrow would have to round the whole numbers of the other one.
+            if pa.types.is_floating(one.type):
+                self._refuse_rounded(first, one)
+                found = compare(0.0, _difference(other, one))
+            else:
+                self._refuse_rounded(second, other)
+                found = compare(_difference(one, other), 0.0)
+        if self._nan_is_greatest and (pa.types.is_floating(one.type) or pa.types.is_floating(other.type)):
+            are_nan = pc.is_nan(one), pc.is_nan(other)
+            return pc.if_else(pc.or_(*are_nan), compare(*are_nan), found)
+        return found
+
+    def _case(self, call: Call, arguments: list[Array]) -> Array:
+        target = ARROW_TYPES[stored_type(call, self._kinds)]
+        pairs = len(arguments) // 2 * 2
+        results = [each for each in (*call.arguments[1:pairs:2], *call.arguments[pairs:]) if each != NULL]
+        if results and all(pa.types.is_integer(self.computed(each).type) for each in results):
+            target = pa.int64()  # As in arithmetic, integers stay exact.
+        found: Array = pa.scalar(None, target)
+        if len(arguments) > pairs:
+            found = pc.cast(arguments[-1], target, safe=False)
+        for at in range(pairs - 2, -1, -2):
+            when = pc.fill_null(self._full(arguments[at]), False)
+            found = pc.if_else(when, pc.cast(arguments[at + 1], target, safe=False), found)
+        return found
+
+    def _whole(self, call: Call) -> Array:
+        kind = stored_type(call, self._kinds)
+        column = self.column(call.arguments[0])
+        places = np.arange(len(self.times)) if column.valid is None else np.flatnonzero(column.valid)
+        points = column.present(self.times)
+        chosen, values = SCALARS[call.name].run(call, Series(points.times, points.values, self._nan_is_greatest))
+        if not flag(call, "ignoreNull", default=True):
+            # A null in the previous row makes the result null.
+            is_next = places[chosen] == places[chosen - 1] + 1
+            chosen, values = chosen[is_next], values[is_next]
+        return _array(scattered(Column(values), places[chosen], len(self.times), kind), kind)
+
+    def _full(self, array: Array) -> Array:
+        return pa.repeat(array, len(self.times)) if isinstance(array, pa.Scalar) else array
+
+
+def _inverted(call: Call, found: Array) -> Array:
+    return pc.invert(found) if call.name.startswith("not ") else found
+
+
+def _difference(whole: Array, decimal: Array) -> Array:
+    """A DOUBLE that has the sign of `whole - decimal`, and is 0 only if both are equal."""
+    # DOUBLE holds each of the two parts of the whole number exactly.
+    high = pc.multiply(pc.divide(whole, 2048), 2048)
+    return pc.add(pc.subtract(as_double(high), decimal), as_double(pc.subtract(whole, high)))
+
+
+def _arithmetic(name: str, numbers: list[Array]) -> Array:
+    """The result of an operator: whole numbers if possible, because DOUBLE cannot hold nanoseconds since 1970.
+
+    If a row has no whole number as its result, all rows are DOUBLE. This rounds those beyond 2^53.
+    """
+    operator = _remainder if name == "%" else _OPERATORS[name]
+    decimal = operator(*map(as_double, numbers))
+    if name == "/" or not all(pa.types.is_integer(each.type) for each in numbers):
+        return decimal
+    whole = operator(*[pc.cast(each, pa.int64()) for each in numbers])
+    # An overflow changes the whole number by 2^64 or more. The remainder of a division by zero is NaN.
+    is_exact = pc.less(pc.abs(pc.subtract(decimal, as_double(whole))), 1.5 * 2.0**63)
+    if pc.all(is_exact, min_count=0).as_py():
+        return whole
+    return pc.if_else(is_exact, as_double(whole), decimal)
+
+
+def _is_rounded(numbers: Array) -> bool:
+    """True if some numbers are so large that DOUBLE rounds whole numbers of this size."""
+    return bool(pc.any(pc.greater_equal(pc.abs(as_double(numbers)), float(EXACT_IN_DOUBLE))).as_py())
+
+
+def _remainder(one: Array, other: Array) -> Array:
+    """The remainder with the sign of the first number, as Java and C have it."""
+    filled = [pc.fill_null(each, 0) for each in (one, other)]
+    numbers = [each.as_py() if isinstance(each, pa.Scalar) else each.to_numpy(zero_copy_only=False) for each in filled]
+    with np.errstate(all="ignore"):
+        found = np.fmod(*numbers)
+    valid = pc.and_(pc.is_valid(one), pc.is_valid(other))
+    return pc.if_else(valid, pa.array(found) if found.ndim else pa.scalar(found), None)
+
+
+def _like_pattern(pattern: str, escape: str) -> str:
+    """Replace the escape character of a LIKE pattern by a backslash, as Arrow expects it."""
+    if escape == "\\":
+        return pattern
+    escaped = f"{re.escape(escape)}(.)|" if escape else ""
+    return re.sub(rf"{escaped}\\", lambda found: "\\" + found[0][-1], pattern, flags=re.DOTALL)
+
+
+def _scalar(constant: Constant) -> Any:
+    known = constant.value
+    if known is None:
+        return pa.scalar(None, pa.bool_())
+    return pa.scalar(known.encode("utf-8", "surrogateescape") if isinstance(known, str) else known)
+
+
+def _array(column: Column, data_type: DataType) -> Any:
+    mask = None if column.valid is None else ~column.valid
+    return pa.array(column.values, ARROW_TYPES[data_type], mask=mask)
+
+
+def _column(array: Any, data_type: DataType, count: int) -> Column:
+    if isinstance(array, pa.Scalar):
+        array = pa.repeat(array, count)
+    if isinstance(array, pa.ChunkedArray):
+        array = array.combine_chunks()
+    valid = None if not array.null_count else array.is_valid().to_numpy(zero_copy_only=False)
+    if data_type is DataType.TEXT:
+        texts = pc.cast(array, pa.binary()).to_pylist()
+        return Column(object_array([b"" if text is None else text for text in texts]), valid)
+    typed = pc.cast(array, ARROW_TYPES[data_type], safe=False)
+    values = typed.fill_null(False if data_type is DataType.BOOLEAN else 0).to_numpy(zero_copy_only=False)
+    return Column(values.astype(NATIVE[data_type], copy=False), valid)

@@ -1,0 +1,287 @@
+"""Computes a time-weighted aggregate for many series at once. It keeps a few numbers for each cell, and no points.
+
+The steps between the points of one cell are added up while the points are read. The steps across the edges of cells
+follow at the end, from the first and the last point of each cell. So a value is split exactly at the borders of
+windows, and the results of adjacent windows add up.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import DTypeLike
+
+from iotdb_cluster.server.query.assumptions import Assumption
+from iotdb_cluster.server.query.functions.cells import Amounts, CellRuns, Cells, Steps, time_between
+from iotdb_cluster.server.query.functions.counter_steps import counter_steps
+from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.functions.numbers import differ
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.sql_types import stored_as
+from iotdb_cluster.server.query.functions.weighted import SERIES, Formula, Weighted
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import TIME, Times, Values, array_of
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
+
+BEFORE, AFTER = 0, -1
+"""The columns of the points next to the range. The cells lie between them."""
+
+_ANY_GAP = 2**64 - 1
+_NOTABLE_TAIL = 0.1
+"""In a range without an end, the time after the last point deserves a warning if it has more than this share."""
+
+
+class PointRefused(Exception):
+    """The series in a row of the table has a point that the function cannot take. The text says why."""
+
+    def __init__(self, row: int, reason: str) -> None:
+        super().__init__(reason)
+        self.row = row
+
+
+class _Points(NamedTuple):
+    """A table of points, with a row for each series, or some of them. Where `exists` is false, nothing else counts."""
+
+    exists: Mask
+    times: Times
+    values: Values
+    has_value: Mask
+    """False where the argument is null. Such a point only ends the value before it, and has the number 0."""
+
+    @classmethod
+    def blank(cls, shape: tuple[int, int], dtype: DTypeLike) -> "_Points":
+        return cls(np.zeros(shape, np.bool_), np.zeros(shape, TIME), np.zeros(shape, dtype), np.zeros(shape, np.bool_))
+
+    def take(self, places: slice | Positions | Mask | tuple[Positions | slice, Positions | slice]) -> "_Points":
+        return _Points(self.exists[places], self.times[places], self.values[places], self.has_value[places])
+
+    def put(self, places: tuple[Positions, Positions | int], points: "_Points") -> None:
+        for table, new in zip(self, points, strict=True):
+            table[places] = new
+
+    def columns(self, columns: slice) -> "_Points":
+        return self.take((slice(None), columns))
+
+    def at(self, columns: Positions) -> "_Points":
+        return _Points(*(np.take_along_axis(each, columns, axis=1) for each in self))
+
+
+_RowsOf = Callable[[Positions], Positions]
+"""Gives the rows of some points or steps. Few are ever needed, so no array has the row of each."""
+
+
+class HeldValues:
+    """One formula for some series, each with a row. The points of a series must be added in order of time.
+
+    `rise_gap` is the longest gap that a counter without 'max_gap' bridges. None stands for any.
+    """
+
+    def __init__(self, formula: Formula, series: int, cells: Cells, precision: Precision, rise_gap: int | None) -> None:
+        self.formula = formula
+        self.max_gap = formula.holding.max_gap(precision)
+        self.is_counter = formula.function is Weighted.INCREASE
+        self._rise_gap = np.uint64(self.max_gap if formula.holding.max_gap_ns else rise_gap or _ANY_GAP)
+        self._cells = cells
+        self._unit = formula.unit_ns * precision.per_second / 10**9
+        is_whole = stored_as(formula.argument_kind) in (DataType.INT32, DataType.INT64)
+        self._dtype = np.dtype(np.int64 if self.is_counter and is_whole else np.float64)
+        shape = series, cells.count + 2
+        self._first, self._last = _Points.blank(shape, self._dtype), _Points.blank(shape, self._dtype)
+        self._amounts, self._held = np.zeros(shape), np.zeros(shape)
+        """The sums of the steps within each cell: of value times time, or of the rises; and of the time."""
+        self._assumed = {kind: (np.full(series, GREATEST_TIME), np.full(series, LEAST_TIME)) for kind in Assumption}
+        """The first and the last time of each row."""
+
+    @property
+    def has_points(self) -> Mask:
+        """True for the rows with a point in the cells."""
+        has_any: Mask = np.logical_or.reduce(self._first.exists[:, 1:-1], axis=1)
+        return has_any
+
+    @property
+    def previous_times(self) -> tuple[Mask, Times]:
+        """For each row: whether it has a point before the range, and the time of that point."""
+        return self._last.exists[:, BEFORE], self._last.times[:, BEFORE]
+
+    def without_previous(self, rows: Positions) -> Positions:
+        return rows.compress(~self._last.exists[rows, BEFORE])
+
+    def add(self, rows: Positions, runs: CellRuns, values: Values) -> None:
+        """Add points. `rows` has the row of each series of the runs."""
+        rows = rows[runs.series]
+        points = self._points(runs.times, values, lambda places: rows[runs.run_of(places)])
+        if not self.is_counter or points.has_value.all():
+            self._add_runs(rows, runs, points)
+        elif points.has_value.any():
+            (kept,) = points.has_value.nonzero()
+            kept_runs = CellRuns(self._cells, runs.times[kept], kept.searchsorted(runs.lasts, "right"))
+            self._add_runs(rows[kept_runs.series], kept_runs, points.take(kept))
+
+    def add_neighbours(self, side: int, rows: Positions, times: Times, values: Values) -> None:
+        """Add the last point `BEFORE` the range, or the first one `AFTER` it, for some series.
+
+        A row may have several points in order of time. The last one counts that the function does not skip.
+        """
+        if not len(rows):
+            return
+        points = self._points(times, values, rows.take)
+        (kept,) = (points.has_value if self.is_counter else points.exists).nonzero()
+        kept = kept[np.diff(rows[kept], append=-1) != 0]
+        for table in (self._first, self._last):
+            table.put((rows[kept], side), points.take(kept))
+
+    def results(self, *, has_end: bool) -> list[Column]:
+        """A column for each series, with a row for each window. A range without an end has one window."""
+        with np.errstate(over="ignore", invalid="ignore"):
+            amounts, held = map(self._cells.by_window, self._of_cells())
+            valid = held > 0
+            if self.is_counter:
+                # A point at the very end of the range holds for no time, but its rise counts.
+                valid |= self._cells.by_window(self._first.exists[:, 1:-1].astype(np.float64)) > 0
+                if self._dtype == np.int64:
+                    self._check_exact(np.flatnonzero(np.abs(amounts).max(axis=1) >= EXACT_IN_DOUBLE))
+            else:
+                amounts /= np.where(valid, held, 1) if self.formula.function is Weighted.AVG else self._unit
+                if not has_end:
+                    self._note_long_tails(held[:, 0])
+        return list(map(Column, amounts, [None] * len(amounts) if valid.all() else valid))
+
+    def assumptions(self) -> Iterator[tuple[Assumption, int, int, int]]:
+        """What the `results` rest on: each assumption with its row, its first time and its last time."""
+        for assumption, (firsts, lasts) in self._assumed.items():
+            for row in np.flatnonzero(firsts <= lasts).tolist():
+                yield assumption, row, int(firsts[row]), int(lasts[row])
+
+    # ---- values
+
+    def _points(self, times: Times, values: Values, rows_of: _RowsOf) -> _Points:
+        """The points with the numbers that they stand for."""
+        formula = self.formula
+        exists = has_value = np.ones(len(times), np.bool_)
+        if formula.argument != SERIES:
+            layout = Layout([SERIES], {SERIES: formula.series_kind}, formula.rules.nan_is_greatest)
+            try:
+                column = Batch(Rows(times, (Column(values),)), layout).column(formula.argument)
+            except ExpressionRefused as refusal:
+                (row,) = rows_of(np.arange(1))
+                raise PointRefused(int(row), refusal.message.replace(SERIES.path, "...")) from None
+            values = column.values
+            has_value = exists if column.valid is None else column.valid
+        if formula.state is not None:
+            values = ~differ(values, array_of([formula.state], stored_as(formula.argument_kind)))
+        elif values.dtype == np.int64 and not self.is_counter:
+            is_large = (values > EXACT_IN_DOUBLE) | (values < -EXACT_IN_DOUBLE)
+            self._check_exact(rows_of(np.flatnonzero(is_large & has_value)))
+        if has_value is not exists:
+            values = np.where(has_value, values, 0)
+        return _Points(exists, times, values.astype(self._dtype, copy=False), has_value)
+
+    def _check_exact(self, rounded_rows: Positions) -> None:
+        if len(rounded_rows) and not self.formula.may_round:
+            raise PointRefused(
+                int(rounded_rows[0]),
+                "the result is DOUBLE, which may round integers beyond 2^53. "
+                "Write CAST(... AS DOUBLE) around the argument to accept that",
+            )
+
+    # ---- assumptions
+
+    def _note(self, assumption: Assumption, rows: Positions, times: Times) -> None:
+        counts = self._cells.is_in_window(times)
+        firsts, lasts = self._assumed[assumption]
+        np.minimum.at(firsts, rows[counts], times[counts])
+        np.maximum.at(lasts, rows[counts], times[counts])
+
+    def _note_long_tails(self, held: Amounts) -> None:
+        """A sensor that still reports has a short tail, and needs no warning."""
+        (rows,) = self._last.has_value[:, -2].nonzero()
+        times = self._last.times[rows, -2]
+        tails = Steps.between(times, self._cells.edges[-1:], self.max_gap)
+        is_long = ~tails.is_close | (tails.held > _NOTABLE_TAIL * held[rows])
+        self._note(Assumption.OPEN_END, rows[is_long], times[is_long])
+
+    # ---- steps within a cell
+
+    def _add_runs(self, rows: Positions, runs: CellRuns, points: _Points) -> None:
+        steps, held = runs.steps(self.max_gap)
+        earlier, later = points.take(slice(-1)), points.take(slice(1, None))
+        if not earlier.has_value.all():
+            held = runs.sums(steps.held * earlier.has_value)
+        # No step leads from one run to the next, which may be of another series.
+        earlier = earlier._replace(exists=earlier.exists.copy())
+        earlier.exists[runs.lasts[:-1]] = False
+        at = rows, runs.cells + 1
+        with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid results
+            amounts = self._of_steps(earlier, later, steps, lambda places: rows[runs.run_of(places)])
+            self._amounts[at] += runs.sums(amounts)
+            self._held[at] += held
+            self._begin_runs(at, points.take(runs.begins))
+        self._last.put(at, points.take(runs.lasts))
+
+    def _of_steps(self, earlier: _Points, later: _Points, steps: Steps, rows_of: _RowsOf) -> Amounts:
+        """The amount of each whole step from one point to the next."""
+        if self.is_counter:
+            return self._rises(earlier, later, rows_of)
+        values = earlier.values
+        if self.formula.holding.is_linear:
+            is_line = steps.is_close & earlier.has_value & later.has_value
+            values = np.where(is_line, values / 2 + later.values / 2, values)
+        amounts: Amounts = values * steps.held
+        return amounts
+
+    def _rises(self, earlier: _Points, later: _Points, rows_of: _RowsOf) -> Amounts:
+        is_bridged = earlier.exists & (time_between(earlier.times, later.times) <= self._rise_gap)
+        steps = counter_steps(earlier.values, later.values, is_bridged, may_restart=self.formula.holding.may_restart)
+        for assumption, candidates in steps.assumed.items():
+            if len(places := candidates[earlier.exists[candidates]]):
+                self._note(assumption, rows_of(places), later.times[places])
+        if self._dtype == np.int64:
+            # A rounded fall may cancel a rounded rise. The size of their sum would not show that.
+            self._check_exact(rows_of(np.flatnonzero(steps.rises <= -EXACT_IN_DOUBLE)))
+        return steps.rises
+
+    def _begin_runs(self, at: tuple[Positions, Positions], points: _Points) -> None:
+        """Take the first points of new runs. If a cell has points already, one more step leads from these."""
+        is_known = self._first.exists[at]
+        known, new = (at[0][is_known], at[1][is_known]), (at[0][~is_known], at[1][~is_known])
+        if is_known.any():
+            earlier, later = self._last.take(known), points.take(is_known)
+            steps = Steps.between(earlier.times, later.times, self.max_gap)
+            self._amounts[known] += self._of_steps(earlier, later, steps, known[0].take)
+            self._held[known] += steps.held * earlier.has_value
+        self._first.put(new, points.take(~is_known))
+
+    # ---- steps across edges
+
+    def _of_cells(self) -> tuple[Amounts, Amounts]:
+        """The amount and the time of each cell, with the parts before its first point and after its last one."""
+        exists, edges, cells = self._first.exists, self._cells.edges, slice(1, -1)
+        places = np.arange(exists.shape[1])
+        first, last = self._first.columns(cells), self._last.columns(cells)
+        previous = self._last.at(np.maximum.accumulate(np.where(exists, places, 0), axis=1)[:, :-2])
+        upcoming = self._first.at(np.minimum.accumulate(np.where(exists, places, places[-1])[:, ::-1], axis=1)[:, ::-1])
+        head_end = np.where(first.exists, first.times, edges[1:])
+        head, head_time = self._of_parts(previous, upcoming.columns(cells), edges[:-1], head_end)
+        tail, tail_time = self._of_parts(last, upcoming.columns(slice(2, None)), last.times, edges[1:])
+        if self.is_counter:
+            head, tail = np.zeros_like(head), np.zeros_like(tail)
+            rows, _ = first.exists.nonzero()
+            head[first.exists] = self._rises(previous.take(first.exists), first.take(first.exists), rows.take)
+        return head + self._amounts[:, cells] + tail, head_time + self._held[:, cells] + tail_time
+
+    def _of_parts(self, point: _Points, following: _Points, start: Times, end: Times) -> tuple[Amounts, Amounts]:
+        """The amount and the time of the steps after some points, as far as they lie between two times."""
+        limit = np.uint64(self.max_gap)
+        since, until = (np.minimum(time_between(point.times, time), limit) for time in (start, end))
+        held = np.where(point.has_value, until - since, 0).astype(np.float64)
+        values = point.values
+        if self.formula.holding.is_linear:
+            length = time_between(point.times, following.times)
+            share = (since + held / 2) / np.maximum(length, 1)
+            is_line = following.has_value & (length <= limit) & (values != following.values)
+            values = np.where(is_line, values * (1 - share) + following.values * share, values)
+        # NaN and infinity must not reach a cell in which they hold for no time.
+        return np.where(held > 0, values * held, 0.0), held

@@ -1,0 +1,224 @@
+"""Partial aggregates: count, sum, minimum and so on of some points of a series, for each window.
+
+Partial aggregates of different points can be combined. So points are aggregated where they are stored, part by part.
+Functions such as AVG follow from the combined result. NumPy does all work on points.
+"""
+
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
+from functools import cache
+from itertools import repeat
+
+import numpy as np
+
+from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.server.query.functions.runs import farthest
+from iotdb_cluster.server.query.functions.windows import Grid, Groups
+from iotdb_cluster.storage.columns.frames import Column, Points
+from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs
+from iotdb_cluster.storage.columns.values import NUMBERS, TIME, Times, Values, blank
+from iotdb_cluster.storage.timeseries.read.pieces import WholePart
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
+
+
+class Function(StrEnum):
+    """The aggregate functions that can be computed where the points are stored. Other nodes know these names."""
+
+    COUNT = "count"
+    SUM = "sum"
+    AVG = "avg"
+    MIN_TIME = "min_time"
+    MAX_TIME = "max_time"
+    MIN_VALUE = "min_value"
+    MAX_VALUE = "max_value"
+    FIRST_VALUE = "first_value"
+    LAST_VALUE = "last_value"
+    EXTREME = "extreme"
+    """The value that is farthest from 0."""
+
+
+@cache
+def result_type(function: Function, data_type: DataType) -> DataType:
+    """The type of a function's result. Raises 401 if the function needs numbers and the series has other values."""
+    match function:
+        case Function.COUNT | Function.MIN_TIME | Function.MAX_TIME:
+            return DataType.INT64
+        case Function.SUM | Function.AVG | Function.EXTREME:
+            if data_type not in NUMBERS:
+                raise RequestError(
+                    f"{function.value} needs numbers, not {data_type.name} values", code=StatusCode.SQL_PARSE_ERROR
+                )
+            return data_type if function is Function.EXTREME else DataType.DOUBLE
+    return data_type
+
+
+_PARTIALS_OF = {
+    Function.SUM: ("sum",),
+    Function.AVG: ("sum",),
+    Function.MIN_VALUE: ("least",),
+    Function.MAX_VALUE: ("greatest",),
+    Function.FIRST_VALUE: ("first",),
+    Function.LAST_VALUE: ("last",),
+    Function.EXTREME: ("least", "greatest"),
+}
+"""The partial aggregates that each function needs. Other functions need only the number of points and their times."""
+
+
+def partials_of(functions: frozenset[Function]) -> tuple[str, ...]:
+    """The partial aggregates that some functions need, in a fixed order."""
+    wanted = {name for function in functions for name in _PARTIALS_OF.get(function, ())}
+    return tuple([name for name in PARTIALS if name in wanted])
+
+
+def _type_of(partial: str, data_type: DataType) -> DataType:
+    return DataType.DOUBLE if partial == "sum" else data_type
+
+
+class PartialAggregates:
+    """The partial aggregates of some series, for each window.
+
+    Each array has the windows of the first series, then those of the second one, and so on. `partials` has an array for
+    each name in `partials_of(functions)`. Where `count` is 0, the other arrays have no meaning.
+    """
+
+    def __init__(
+        self, data_type: DataType, grid: Grid | Groups, functions: frozenset[Function], series: int = 1
+    ) -> None:
+        cells = series * grid.count
+        self.data_type = data_type
+        self.grid = grid
+        self.count = np.zeros(cells, np.int64)
+        self.min_time, self.max_time = np.zeros(cells, TIME), np.zeros(cells, TIME)
+        self.partials = {name: blank(cells, _type_of(name, data_type)) for name in partials_of(functions)}
+        self._results: dict[tuple[Function, bool], list[Column]] = {}
+        self._rounded: dict[Function, list[bool]] = {}
+
+    def add(self, times: Times, values: Values) -> None:
+        """Aggregate points of a single series. Their times ascend."""
+        points = Points(times, values).between(self.grid.first, self.grid.last)
+        if not len(points):
+            return
+        times, values = points.times, points.values
+        at, begins, ends = self.grid.runs(times)
+        if len(at):
+            runs = Runs(begins, ends)
+            found = {name: runs.reduced(name, values) for name in self.partials}
+            self.merge(at, ends - begins, times[begins], times[ends - 1], found)
+
+    def add_part(self, at: int, part: WholePart) -> None:
+        """Aggregate a part of a file that lies in one window. It reads only what the functions need."""
+        self.merge(np.array([at]), *part.statistics(list(self.partials))[1:])
+
+    def merge(self, at: Positions, counts: Positions, first: Times, last: Times, found: Mapping[str, Values]) -> None:
+        """Combine with the partial aggregates of other points. `at` are the positions in the arrays of this object."""
+        seen = self.count[at] > 0
+        self.count[at] += counts
+        self._results.clear()
+        if not seen.any():
+            self.min_time[at], self.max_time[at] = first, last
+            for name, known in self.partials.items():
+                known[at] = known[at] + found[name] if name == "sum" else found[name]
+            return
+        is_first = ~seen | (first < self.min_time[at])
+        is_last = ~seen | (last > self.max_time[at])
+        self.min_time[at] = np.where(is_first, first, self.min_time[at])
+        self.max_time[at] = np.where(is_last, last, self.max_time[at])
+        for name, known in self.partials.items():
+            old, new = known[at], found[name]
+            match name:
+                case "sum":
+                    with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid sums
+                        known[at] = old + new
+                case "first":
+                    known[at] = np.where(is_first, new, old)
+                case "last":
+                    known[at] = np.where(is_last, new, old)
+                case _:
+                    # NaN is greater than every number. So it is the least value only if there is no number.
+                    choose = np.fmin if name == "least" else np.maximum
+                    known[at] = np.where(seen, choose(old, new), new)
+
+    def results(self, function: Function, *, empty_sum_is_zero: bool) -> Sequence[Column]:
+        """The results of a function for all windows, with a column for each series.
+
+        Counts without points are 0. `empty_sum_is_zero` decides between 0 and null for sums.
+        """
+        known = self._results.get((function, empty_sum_is_zero))
+        if known is None:
+            values = self._values(function).reshape(-1, self.grid.count)
+            is_always = function is Function.COUNT or (function is Function.SUM and empty_sum_is_zero)
+            masks = repeat(None) if is_always or self.count.all() else (self.count > 0).reshape(values.shape)
+            known = self._results[function, empty_sum_is_zero] = list(map(Column, values, masks))
+        return known
+
+    def may_round(self, function: Function, number: int) -> bool:
+        """True if SUM or AVG of a series of integers may have lost digits. Call it after the last merge.
+
+        Values beyond 2^53 show in the partials `least` and `greatest`, which INT32 does not need.
+        """
+        if function not in self._rounded:
+            least, greatest = (self.partials.get(name, np.zeros(1)) for name in ("least", "greatest"))
+            found = (least < -EXACT_IN_DOUBLE) | (greatest > EXACT_IN_DOUBLE)
+            # With both signs, a subtotal can exceed the sum, but not by more than what the other sign cancels.
+            cancelled = self.count * np.minimum(-1.0 * least, greatest).clip(0)
+            found = found | ((np.abs(self.partials["sum"]) + cancelled >= EXACT_IN_DOUBLE) & (function is Function.SUM))
+            self._rounded[function] = found.reshape(-1, self.grid.count).any(axis=1).tolist()
+        return self._rounded[function][number]
+
+    def _values(self, function: Function) -> Values:
+        match function:
+            case Function.COUNT:
+                return self.count
+            case Function.SUM:
+                return self.partials["sum"]
+            case Function.AVG:
+                return self.partials["sum"] / np.maximum(self.count, 1)
+            case Function.MIN_TIME:
+                return self.min_time
+            case Function.MAX_TIME:
+                return self.max_time
+            case Function.EXTREME:
+                return farthest(self.partials["least"], self.partials["greatest"])
+        (name,) = _PARTIALS_OF[function]
+        return self.partials[name]
+
+
+@value
+class SeriesAggregates:
+    """The partial aggregates of one series in the arrays of several ones."""
+
+    together: PartialAggregates
+    number: int = 0
+
+    @property
+    def alone(self) -> PartialAggregates:
+        """The partial aggregates of this series only. They share the arrays."""
+        every, grid = self.together, self.together.grid
+        if len(every.count) == grid.count:
+            return every
+        here = slice(self.number * grid.count, (self.number + 1) * grid.count)
+        found = PartialAggregates(every.data_type, grid, frozenset(), 0)
+        found.count, found.min_time, found.max_time = every.count[here], every.min_time[here], every.max_time[here]
+        found.partials = {name: values[here] for name, values in every.partials.items()}
+        return found
+
+    def result(self, function: Function, empty_sum_is_zero: bool = False) -> Column:
+        """The column of this series among `PartialAggregates.results`."""
+        return self.together.results(function, empty_sum_is_zero=empty_sum_is_zero)[self.number]
+
+
+def merged(parts: Sequence[SeriesAggregates]) -> SeriesAggregates:
+    """The partial aggregates of several series, as if their points were those of one."""
+    if len(parts) == 1:
+        return parts[0]
+    first = parts[0].together
+    found = PartialAggregates(first.data_type, first.grid, frozenset())
+    each = [part.alone for part in parts]
+    names = set(first.partials).intersection(*[part.partials for part in each])
+    found.partials = {name: blank(first.grid.count, _type_of(name, first.data_type)) for name in names}
+    for part in each:
+        at = np.flatnonzero(part.count)
+        theirs = {name: part.partials[name][at] for name in names}
+        found.merge(at, part.count[at], part.min_time[at], part.max_time[at], theirs)
+    return SeriesAggregates(found)

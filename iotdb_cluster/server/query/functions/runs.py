@@ -1,0 +1,45 @@
+"""Finds values in runs, such as the points of each window."""
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.numbers import differ, is_nan
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.runs import Positions, Runs
+from iotdb_cluster.storage.columns.values import Values
+
+_GATHERED_VALUES = 1 << 20
+"""About so many values of runs are copied at once. A value is in many runs if they overlap."""
+
+
+def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Positions, Runs, Positions]]:
+    """Some runs at a time: their numbers, the positions of their values, the runs among these, and their lengths."""
+    counts = ends - begins
+    if len(counts) == 1:
+        yield np.zeros(1, np.int64), np.arange(begins[0], ends[0]), Runs(begins - begins, counts), counts
+        return
+    cuts = np.flatnonzero(np.diff(counts.cumsum() // _GATHERED_VALUES)) + 1
+    batches = np.split(np.arange(len(counts)), cuts) if len(counts) else []
+    for some in batches:
+        after = counts[some].cumsum()
+        yield some, ranges(begins[some], counts[some]), Runs(after - counts[some], after), counts[some]
+
+
+def best_places(partial: str, values: Values, begins: Positions, ends: Positions) -> Positions:
+    """The first position of the `least` or a greatest value in each run."""
+    found = np.empty(len(begins), np.int64)
+    for some, places, runs, counts in gathered(begins, ends):
+        own = values[places]
+        hits = np.flatnonzero(~differ(own, runs.reduced(partial, own).repeat(counts)))
+        found[some] = places[hits[hits.searchsorted(counts.cumsum() - counts)]]
+    return found
+
+
+def farthest(least: Values, greatest: Values) -> Values:
+    """EXTREME: the value with the greater absolute value. If both are equal, the positive one. NaN is the greatest."""
+    # `abs` of the smallest integer would overflow. The sum only matters if the signs differ, and then it does not.
+    # The sum of both infinities is NaN.
+    with np.errstate(over="ignore", invalid="ignore"):
+        is_positive = (least >= 0) | ((greatest > 0) & ~(greatest + least < 0)) | is_nan(greatest)
+    return np.where(is_positive, greatest, least)

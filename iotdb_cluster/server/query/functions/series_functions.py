@@ -1,0 +1,96 @@
+"""Functions over a whole series: differences, runs of values, the k greatest values.
+
+Each gets all points of a column. It returns the positions that have a result, and the results.
+"""
+
+from dataclasses import dataclass
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.numbers import differ, distances, is_nan, subtract
+from iotdb_cluster.server.query.functions.options import ExpressionRefused, integer
+from iotdb_cluster.sql.expressions import Call, text_of
+from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.storage.columns.values import Values
+
+Results = tuple[Values, Values]
+
+
+@dataclass(frozen=True, slots=True)
+class Series(Points):
+    """The points of a column, and the rule for NaN among them."""
+
+    nan_is_greatest: bool
+
+
+def _after_first(points: Points) -> Values:
+    """All positions but the first, which has no previous point."""
+    return np.arange(1, max(1, len(points)))
+
+
+def steps_between(call: Call, points: Series) -> Results:
+    """The change since the previous value, as DOUBLE."""
+    return _after_first(points), subtract(points.values[1:], points.values[:-1])
+
+
+def difference(call: Call, points: Series) -> Results:
+    """The change since the previous point, of its value or its time."""
+    source = points.times if call.name == "time_difference" else points.values
+    with np.errstate(over="ignore", invalid="ignore"):
+        changes, exact = np.diff(source), subtract(source[1:], source[:-1])
+    check_overflow(call, changes, exact)
+    if call.name.startswith("non_negative"):
+        changes = np.abs(changes)
+        check_overflow(call, changes, np.abs(exact))
+    return _after_first(points), changes
+
+
+def check_overflow(call: Call, results: Values, near: Values) -> None:
+    """Refuse integers that have wrapped around. `near` are the same results as DOUBLE."""
+    if results.dtype.kind == "i" and (np.abs(near - results) > np.iinfo(results.dtype).max).any():
+        raise overflow(call, results.dtype.itemsize * 8)
+
+
+def overflow(call: Call, bits: int) -> ExpressionRefused:
+    """The error for an integer result that its type cannot hold."""
+    wider = "INT64" if bits < 64 else "DOUBLE"
+    return ExpressionRefused(
+        f"{text_of(call)[:200]}: a result does not fit in INT{bits}. Write CAST(... AS {wider}) around the argument"
+    )
+
+
+def derivative(call: Call, points: Series) -> Results:
+    """The change since the previous value, divided by the time between them."""
+    rates = subtract(points.values[1:], points.values[:-1]) / distances(points.times[1:], points.times[:-1])
+    return _after_first(points), np.abs(rates) if call.name.startswith("non_negative") else rates
+
+
+def change_points(call: Call, points: Series) -> Results:
+    """The first value, and all values that differ from the previous one."""
+    changed = np.flatnonzero(np.append(True, differ(points.values[1:], points.values[:-1]))[: len(points)])
+    return changed, points.values[changed]
+
+
+def top_or_bottom(call: Call, points: Series) -> Results:
+    """The `k` greatest or smallest values, in order of time. Of equal values, the earlier ones count."""
+    count, values = integer(call, "k", 1, 1000), points.values
+    if call.name == "bottom_k":
+        order = np.argsort(values, kind="stable")
+    else:
+        order = len(values) - 1 - np.argsort(values[::-1], kind="stable")[::-1]
+    is_number = ~is_nan(values)
+    if not points.nan_is_greatest and is_number.any():
+        order = order[is_number[order]]
+    places = np.sort(order[:count])
+    return places, values[places]
+
+
+def runs_of_zeros(call: Call, points: Series) -> Results:
+    """The number of rows or the duration of each run of zeros, or of other values, at its first row."""
+    is_zero = points.values == 0
+    inside = ~is_zero if call.name.startswith("non_") else is_zero
+    edges = np.diff(np.concatenate(([0], inside.astype(np.int8), [0])))
+    begins, ends = np.flatnonzero(edges == 1), np.flatnonzero(edges == -1)
+    lengths = ends - begins if call.name.endswith("count") else points.times[ends - 1] - points.times[begins]
+    kept = (lengths >= integer(call, "min", 0, default=0)) & (lengths <= integer(call, "max", 0, default=2**63 - 1))
+    return begins[kept], lengths[kept]

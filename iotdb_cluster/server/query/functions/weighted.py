@@ -1,0 +1,153 @@
+"""The calls of the time-weighted aggregates: their arguments and options (docs/sql.md, "Time-weighted aggregates")."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from enum import StrEnum
+from functools import lru_cache
+from typing import NamedTuple
+
+from iotdb_cluster.server.query.functions.constants import date_number
+from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
+from iotdb_cluster.server.query.functions.options import ExpressionRefused, check_options, choice, flag, option
+from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType, kind_of, stored_as
+from iotdb_cluster.sql.expressions import Call, Expression, Path, parts_of, paths_in, text_of
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.times import UNITS_NS, duration_of
+from iotdb_cluster.storage.columns.values import CONVERTERS, Value
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType, LogicalType
+
+
+class Weighted(StrEnum):
+    """The aggregates in which a value holds until the next point."""
+
+    AVG = "time_weighted_avg"
+    SUM = "time_weighted_sum"
+    TIME_IN_STATE = "time_in_state"
+    INCREASE = "increase"
+
+
+WEIGHTED = frozenset(Weighted)
+
+SERIES = Path("root.the.series")
+"""Stands for the series in the argument of a `Formula`."""
+
+DEFAULT_GAP_NS = UNITS_NS["d"]
+"""A value holds for so long if the call has no 'max_gap'."""
+
+_OPTIONS = {
+    Weighted.AVG: ("max_gap", "method"),
+    Weighted.SUM: ("max_gap", "method", "unit"),
+    Weighted.TIME_IN_STATE: ("value", "max_gap", "unit"),
+    Weighted.INCREASE: ("max_gap", "restarts"),
+}
+_DURATION = re.compile(f"([0-9]+({'|'.join(UNITS_NS)}))+", re.IGNORECASE | re.ASCII)
+
+
+class Holding(NamedTuple):
+    """How the value of a series goes on after a point."""
+
+    max_gap_ns: int | None
+    """None if the call has no such option."""
+    is_linear: bool
+    may_restart: bool
+    """False for a counter whose steps all count as they are."""
+
+    def max_gap(self, precision: Precision) -> int:
+        """In the unit of times. Raises 401 if it is no whole number there."""
+        gap, rest = divmod(self.max_gap_ns or DEFAULT_GAP_NS, UNITS_NS[precision])
+        if rest:
+            raise ExpressionRefused(
+                f"'max_gap' is {self.max_gap_ns}ns, but times count in {precision}: give whole {precision}"
+            )
+        return gap
+
+
+class Formula(NamedTuple):
+    """A call without the path of its series. All series with the same formula are computed together."""
+
+    function: Weighted
+    argument: Expression
+    series_kind: SqlType
+    argument_kind: SqlType
+    holding: Holding
+    unit_ns: int
+    state: Value | None
+    """The value whose time `time_in_state` measures."""
+    rules: Rules
+
+    @property
+    def may_round(self) -> bool:
+        """True if DOUBLE may round an integer beyond 2^53, as in `avg` and `sum`."""
+        return self.rules.rounds_integers or (self.function is Weighted.AVG and self.rules.rounds_means)
+
+
+def weighted_calls(*expressions: Expression | None) -> list[Call]:
+    """The calls of time-weighted aggregates in some expressions."""
+    parts = (part for each in expressions if each for part in parts_of(each))
+    return [part for part in parts if isinstance(part, Call) and part.name in WEIGHTED]
+
+
+def holding_of(call: Call) -> Holding:
+    """Raises 401 for invalid options."""
+    check_options(call, _OPTIONS[Weighted(call.name)])
+    is_linear = choice(call, "method", ("previous", "linear"), "previous") == "linear"
+    return Holding(_duration_ns(call, "max_gap", 0) or None, is_linear, flag(call, "restarts", default=True))
+
+
+def formula_of(call: Call, kinds: Mapping[Expression, SqlType], rules: Rules) -> Formula:
+    """Raises 401 for an argument or an option that the function does not accept."""
+    (argument,) = call.arguments
+    paths = [argument.path] if isinstance(argument, Path) else paths_in(argument)
+    if len(paths) != 1:
+        raise ExpressionRefused(
+            f"{text_of(call)[:200]} has {len(paths)} series, but needs one, because each series holds its values "
+            "between points of its own. Store the expression with SELECT INTO, and aggregate that series"
+        )
+    if needs_all_rows(argument):
+        raise ExpressionRefused(
+            f"{text_of(call)[:200]}: the argument depends on other points, also on those before the range of the "
+            "query. Store it with SELECT INTO, and aggregate that series"
+        )
+    anonymous = Call(call.name, (with_path(argument, SERIES),), call.options, call.written)
+    kind = kind_of(argument, kinds)
+    try:
+        return _formula(anonymous, kinds[Path(paths[0])], DataType.DOUBLE if kind is None else kind, rules)
+    except ExpressionRefused as refusal:
+        raise ExpressionRefused(f"{refusal.message}, in {text_of(call)[:200]}") from None
+
+
+@lru_cache(256)
+def _formula(call: Call, series_kind: SqlType, kind: SqlType, rules: Rules) -> Formula:
+    function, holding, state = Weighted(call.name), holding_of(call), None
+    if function is Weighted.TIME_IN_STATE:
+        state = option(call, "value", lambda text: _state(text, kind), f"a value of the type {kind.name}")
+    elif (stored_as(kind) if rules.orders_all_types else kind) not in NUMBERS:
+        raise ExpressionRefused(f"{call.written} needs numbers, not {kind.name} values (time_in_state takes all types)")
+    unit_ns = _duration_ns(call, "unit", UNITS_NS["s"])
+    return Formula(function, call.arguments[0], series_kind, kind, holding, unit_ns, state, rules)
+
+
+def with_path(expression: Expression, path: Path) -> Expression:
+    """An expression of one series, for another series."""
+    if isinstance(expression, Call):
+        return replace(expression, arguments=tuple(with_path(argument, path) for argument in expression.arguments))
+    return path if isinstance(expression, Path) else expression
+
+
+def _duration_ns(call: Call, name: str, default: int) -> int:
+    def read(text: str) -> int:
+        if not _DURATION.fullmatch(text):
+            raise ValueError
+        return duration_of(text, Precision.NS)
+
+    return option(call, name, read, "a duration of up to 292 years, such as '90s' or '1h30m',", default)
+
+
+def _state(text: str, kind: SqlType) -> Value:
+    if kind is LogicalType.DATE:
+        return date_number(text)
+    if stored_as(kind) is DataType.TEXT:
+        return text.encode("utf-8", "surrogateescape")
+    return CONVERTERS[stored_as(kind)](text)

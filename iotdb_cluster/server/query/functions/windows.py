@@ -1,0 +1,235 @@
+"""Windows of equal length, groups of any length, and the points that lie in each."""
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+BLOCK_WINDOWS = 65_536
+BLOCK_CELLS = 1_048_576
+"""The most windows in memory at once, and the most windows times columns. Longer queries are processed in blocks."""
+
+POINTS_PER_WINDOW = 4
+"""With more points per window than this, a binary search for its bounds is faster than looking at every point."""
+
+
+@value
+class Windows:
+    """Window k begins at `start + k * step` and has the length `unit`. None goes beyond `end`, which is included."""
+
+    start: int
+    end: int
+    unit: int
+    step: int
+
+
+@value
+class Grid:
+    """Consecutive windows of equal length. Without GROUP BY there is one window for all points.
+
+    The methods that divide times need windows that do not overlap.
+    """
+
+    count: int
+    windows: Windows | None = None
+
+    @classmethod
+    def of(cls, windows: Windows | None) -> "Grid":
+        """All windows of a query. None means one window for all points."""
+        if windows is None:
+            return cls(1)
+        if windows.start > windows.end:
+            return cls(0, windows)
+        return cls((windows.end - windows.start) // windows.step + 1, windows)
+
+    def blocks(self, columns: int) -> Iterator["Grid"]:
+        """Divide the windows into blocks that fit in memory with this number of columns."""
+        windows = self.windows
+        most = max(1, min(BLOCK_WINDOWS, BLOCK_CELLS // columns))
+        if windows is None or self.count <= most:
+            yield self
+            return
+        for number in range(0, self.count, most):
+            count = min(most, self.count - number)
+            start = windows.start + number * windows.step
+            end = min(windows.end, start + (count - 1) * windows.step + windows.unit - 1)
+            yield Grid(count, Windows(start, end, windows.unit, windows.step))
+
+    @property
+    def overlaps(self) -> bool:
+        """True if a time can lie in several windows."""
+        return self.windows is not None and self.windows.unit > self.windows.step
+
+    @property
+    def first(self) -> int:
+        """The first time that can lie in a window."""
+        return LEAST_TIME if self.windows is None else self.windows.start
+
+    @property
+    def last(self) -> int:
+        """The last time that can lie in a window."""
+        return GREATEST_TIME if self.windows is None else self.windows.end
+
+    @property
+    def phase(self) -> tuple[int, int, int] | None:
+        """The first start at or after time 0, the length and the step of the windows.
+
+        Queries with the same phase divide time in the same way, so they can share cached results.
+        """
+        windows = self.windows
+        return None if windows is None else (windows.start % windows.step, windows.unit, windows.step)
+
+    @property
+    def since_phase(self) -> int:
+        """The number of the first window, counted from the window that the phase describes."""
+        return 0 if self.windows is None else self.windows.start // self.windows.step
+
+    def starts(self) -> Times:
+        """The first time of each window; 0 without GROUP BY."""
+        if self.windows is None:
+            return np.zeros(1, TIME)
+        return self.windows.start + np.arange(self.count, dtype=TIME) * self.windows.step
+
+    def lasts(self) -> Times:
+        """The last time of each window."""
+        if self.windows is None:
+            return np.full(1, GREATEST_TIME, TIME)
+        starts = self.starts()
+        # The difference of two i64 may overflow. Read as u64, the result is correct.
+        left = (np.int64(self.windows.end) - starts).view(np.uint64)
+        return starts + np.minimum(left, np.uint64(self.windows.unit - 1)).view(TIME)
+
+    def window_of(self, first: int, last: int) -> int | None:
+        """The number of the window that contains both times, or None."""
+        windows = self.windows
+        if windows is None:
+            return 0
+        if first < windows.start or last > windows.end:
+            return None
+        number = (first - windows.start) // windows.step
+        return number if last - windows.start - number * windows.step < windows.unit else None
+
+    def windows_of(self, first: Times, last: Times) -> Positions:
+        """For pairs of times, the number of the window that contains both, or -1."""
+        windows = self.windows
+        if windows is None:
+            return np.zeros(len(first), np.int64)
+        begin, end = ((times - np.int64(windows.start)).view(np.uint64) for times in (first, last))
+        numbers = begin // np.uint64(windows.step)
+        is_inside = end - numbers * np.uint64(windows.step) < np.uint64(windows.unit)
+        return np.where(is_inside & (first >= windows.start) & (last <= windows.end), numbers.view(np.int64), -1)
+
+    def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
+        """Divide ascending times into runs, one for each window that contains some of them.
+
+        Returns three arrays: the numbers of the windows, and where each run begins and ends in `times`. All times must
+        lie between `first` and `last`.
+        """
+        if self.windows is None:
+            return _ONE, _ONE, np.array([len(times)])
+        windows = self.windows
+        low = (int(times[0]) - windows.start) // windows.step
+        high = (int(times[-1]) - windows.start) // windows.step
+        if (high - low + 1) * POINTS_PER_WINDOW > len(times):
+            return _runs_point_by_point(windows, times, _ONE)
+        numbers = np.arange(low, high + 1)
+        starts = windows.start + numbers * windows.step
+        begins = np.searchsorted(times, starts)
+        last = np.where(starts > GREATEST_TIME - windows.unit + 1, GREATEST_TIME, starts + (windows.unit - 1))
+        ends = np.searchsorted(times, last, "right")
+        filled = ends > begins
+        return (numbers, begins, ends) if filled.all() else (numbers[filled], begins[filled], ends[filled])
+
+    def runs_of_parts(self, times: Times, begins: Positions, ends: Positions) -> tuple[Positions, ...]:
+        """As `runs`, but for several parts of `times`, such as devices. The first array has the part of each run.
+
+        The parts follow each other. The times of each part ascend, and each part has at least one. All must lie between
+        `first` and `last`.
+        """
+        windows = self.windows
+        every = np.arange(len(begins))
+        if windows is None:
+            return every, np.zeros(len(begins), np.int64), begins, ends
+        counts = ends - begins
+        if len(begins) <= FEW_PARTS:
+            found = [self.runs(times[begin:end]) for begin, end in zip(begins.tolist(), ends.tolist(), strict=True)]
+            numbers, low, high = (np.concatenate(each) for each in zip(*found, strict=True))
+            parts = np.repeat(every, [len(each[0]) for each in found])
+            return parts, numbers, low + begins[parts], high + begins[parts]
+        offset = int(begins[0])
+        if 2 * int(counts.sum()) >= int(ends[-1]) - offset:
+            # To divide the rows between the parts as well costs less than to copy the others.
+            borders = np.concatenate((begins, ends[:-1])) - offset
+            numbers, low, high = _runs_point_by_point(windows, times[offset : ends[-1]], borders)
+            low, high = low + offset, high + offset
+            first_runs = low.searchsorted(begins)
+            run_counts = low.searchsorted(ends) - first_runs
+            kept = slice(None) if run_counts.sum() == len(low) else ranges(first_runs, run_counts)
+            return every.repeat(run_counts), numbers[kept], low[kept], high[kept]
+        starts = np.cumsum(counts) - counts
+        rows = ranges(begins, counts)
+        numbers, low, high = _runs_point_by_point(windows, times[rows], starts)
+        return np.searchsorted(starts, low, "right") - 1, numbers, rows[low], rows[low] + (high - low)
+
+
+def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> tuple[Positions, Positions, Positions]:
+    """As `Grid.runs`, for times that ascend from each of `starts` on. A run never goes beyond the next start."""
+    # The difference of two i64 may overflow. Read as u64, the result is correct.
+    since = (times - np.int64(windows.start)).view(np.uint64)
+    of_each = since // np.uint64(windows.step)
+    is_new = np.empty(len(times), np.bool_)
+    np.not_equal(of_each[1:], of_each[:-1], out=is_new[1:])
+    is_new[starts] = True
+    begins = np.flatnonzero(is_new)
+    if windows.unit >= windows.step:
+        return of_each[begins].astype(np.int64), begins, np.append(begins[1:], len(times))
+    # The points of a window come first, followed by those in the gap after it.
+    inside = since - of_each * np.uint64(windows.step) < np.uint64(windows.unit)
+    lengths = np.add.reduceat(inside.astype(np.int64), begins)
+    begins, lengths = begins[lengths > 0], lengths[lengths > 0]
+    return of_each[begins].astype(np.int64), begins, begins + lengths
+
+
+@value
+class Groups:
+    """The first and the last time of each group, both included. Both ascend. Groups may overlap."""
+
+    starts: Times
+    lasts: Times
+
+    @classmethod
+    def of(cls, grid: Grid) -> "Groups":
+        """A group for each window."""
+        return cls(np.full(1, grid.first, TIME) if grid.windows is None else grid.starts(), grid.lasts())
+
+    @property
+    def count(self) -> int:
+        return len(self.starts)
+
+    @property
+    def first(self) -> int:
+        return int(self.starts[0])
+
+    @property
+    def last(self) -> int:
+        return int(self.lasts[-1])
+
+    def runs(self, times: Times) -> tuple[Positions, Positions, Positions]:
+        """As `Grid.runs`: the numbers of the groups that contain some of the times, and where each begins and ends."""
+        if not len(times):
+            return times, times, times
+        numbers = np.arange(self.lasts.searchsorted(times[0]), self.starts.searchsorted(times[-1], "right"))
+        begins, ends = times.searchsorted(self.starts[numbers]), times.searchsorted(self.lasts[numbers], "right")
+        filled = ends > begins
+        return numbers[filled], begins[filled], ends[filled]
+
+
+FEW_PARTS = 16
+"""Up to this number, a loop over the parts is faster than one step for all."""
+
+_ONE = np.zeros(1, np.int64)

@@ -1,0 +1,91 @@
+"""The parts of this node that queries and requests use."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from typing import TypeVar
+
+from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import Overloaded, SlotMoving
+from iotdb_cluster.server.query.caches import QueryCaches
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.refusal_log import RefusalLog
+from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
+from iotdb_cluster.types.identity import GroupId, Node
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.sizes import MIB
+
+T = TypeVar("T")
+Request = TypeVar("Request", bound=ReadRequest)
+
+
+@dataclass(frozen=True, slots=True)
+class NodeParts:
+    """The parts of one node. All are thread-safe."""
+
+    context: Context
+    cluster: ClusterView
+    groups: DataGroups
+    group_client: GroupClient
+    readers: Readers
+    """The readers that other nodes have open on this one."""
+    calls: FragmentCalls
+    """Calls to other nodes for series and rows."""
+    agreed_time_ns: Callable[[], int]
+    """Estimates the time on which most nodes agree, while there are jobs or continuous queries."""
+    caches: QueryCaches = field(default_factory=QueryCaches)
+    refusals: RefusalLog = field(default_factory=RefusalLog)
+
+    @property
+    def precision(self) -> Precision:
+        """The unit of the times of points."""
+        return self.cluster.state.precision
+
+    @property
+    def page_max_bytes(self) -> int:
+        """The most bytes of values in one response."""
+        return self.context.settings.frame_max_mb * MIB // 2
+
+    def now(self) -> int:
+        """The wall time, as the time of a point."""
+        return self.precision.from_ns(self.context.clock.wall_ns())
+
+    async def ask_remote_member(
+        self, call: Callable[[Node, Request], Awaitable[T]], request: Request, context: QueryContext
+    ) -> tuple[Node, T]:
+        """Send a request to a member of its data group on another node. Returns this member and its answer.
+
+        Each attempt puts its own timeout into the request. Raises `SlotMoving` if the request must be routed again.
+        """
+
+        async def ask(member: Node, timeout_ms: int) -> tuple[Node, T]:
+            context.check()
+            return member, await call(member, replace(request, timeout_ms=timeout_ms))
+
+        try:
+            found = await self._ask_until_admitted(request.group, ask, context)
+        except SlotMoving:
+            # This node may be the last to learn of a move or of new members. The next attempt must know them, whatever
+            # the consistency level of the query is.
+            await self.cluster.catch_up(context.deadline)
+            raise
+        context.check()
+        return found
+
+    async def _ask_until_admitted(
+        self, group: GroupId, ask: Callable[[Node, int], Awaitable[T]], context: QueryContext
+    ) -> T:
+        """A query that has sent or written rows cannot be repeated. So it asks overloaded members until its deadline.
+
+        This needs no pause, because a member lets each request wait before it refuses.
+        """
+        while True:
+            try:
+                return await self.group_client.any_member(group, ask, context.deadline)
+            except Overloaded:
+                if not context.has_begun:
+                    raise
+            context.check()

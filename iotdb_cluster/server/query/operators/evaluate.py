@@ -1,0 +1,50 @@
+"""Operators that evaluate expressions: conditions, and the selected columns."""
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
+from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_column
+from iotdb_cluster.sql.expressions import Expression
+from iotdb_cluster.storage.columns.frames import Column
+
+Output = int | bytes | Expression | None
+"""The source of a column: a column of the input, a label such as the device, an expression, or no values."""
+
+
+def filter_rows(stream: RowStream, layout: Layout, condition: Expression) -> RowStream:
+    """The rows at which a condition is true, for WHERE and HAVING."""
+    return Mapped(stream, stream.data_types, lambda rows: rows.where(Batch(rows, layout).mask(condition)))
+
+
+def evaluate(
+    stream: RowStream, layout: Layout, outputs: Sequence[Output], data_types: DataTypes, needed: range | None = None
+) -> RowStream:
+    """Compute columns. With `needed`, a row is left out unless it has a value at one of these places."""
+
+    def of_batch(rows: Rows) -> Rows:
+        rows = evaluated(rows, layout, outputs, data_types)
+        return rows if needed is None else rows.where(rows.select(needed).has_value())
+
+    return Mapped(stream, data_types, of_batch)
+
+
+def evaluated(rows: Rows, layout: Layout, outputs: Sequence[Output], data_types: DataTypes) -> Rows:
+    """Compute the columns of one batch."""
+    batch: Batch | None = None
+    columns: list[Column] = []
+    for output, data_type in zip(outputs, data_types, strict=True):
+        if isinstance(output, int):
+            columns.append(rows.columns[output])
+        elif isinstance(output, bytes):
+            texts = np.empty(len(rows), object)
+            texts.fill(output)
+            columns.append(Column(texts))
+        elif output is None:
+            columns.append(empty_column(len(rows), data_type))
+        else:
+            batch = batch or Batch(rows, layout)
+            columns.append(batch.column(output, data_type))
+    return Rows(rows.times, tuple(columns))

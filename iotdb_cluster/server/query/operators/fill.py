@@ -1,0 +1,182 @@
+"""FILL: replaces null cells by constants, by previous values, or by interpolation."""
+
+from collections import deque
+from collections.abc import Mapping
+
+import numpy as np
+
+from iotdb_cluster.server.query.context import Guard
+from iotdb_cluster.server.query.functions.constants import date_number
+from iotdb_cluster.server.query.functions.numbers import distances, subtract
+from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
+from iotdb_cluster.server.query.rows import Rows, empty_rows
+from iotdb_cluster.server.query.selection import OutputColumn
+from iotdb_cluster.sql.expressions import Constant
+from iotdb_cluster.sql.tree import FillMethod, GapFill
+from iotdb_cluster.storage.columns.frames import Column, Points
+from iotdb_cluster.storage.columns.values import CONVERTERS, NUMBERS, Times, Values
+from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, LogicalType
+
+_FILLED_BY: dict[type, frozenset[DataType]] = {
+    int: NUMBERS | {DataType.TEXT},
+    float: frozenset({DataType.FLOAT, DataType.DOUBLE, DataType.TEXT}),
+    str: frozenset({DataType.TEXT}),
+    bool: frozenset({DataType.BOOLEAN, DataType.TEXT}),
+}
+"""The column types that each kind of constant can fill."""
+
+_ROWS_AT_ONCE = 65_536
+"""Interpolation needs several copies of a column, so larger batches are divided."""
+
+
+def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColumn], guard: Guard) -> RowStream:
+    """Fill the null cells of the columns at some places, if the method has a value. Times may ascend or descend."""
+    if fill.method is FillMethod.LINEAR:
+        return _Interpolated(stream, {at: each for at, each in columns.items() if each.data_type in NUMBERS}, guard)
+    before: dict[int, Points | None] = dict.fromkeys(columns)  # The last point of each column in previous batches.
+
+    def filled(rows: Rows) -> Rows:
+        found = list(rows.columns)
+        for place, output in columns.items():
+            if fill.constant is not None:
+                found[place] = _fill_constant(found[place], output, fill.constant)
+            else:
+                found[place] = _fill_previous(found[place], rows.times, before[place], fill.within)
+                before[place] = _point_of(rows.columns[place], rows.times, -1) or before[place]
+        return Rows(rows.times, tuple(found))
+
+    return Mapped(stream, stream.data_types, filled)
+
+
+class _Interpolated:
+    """Fills linearly. A batch waits while it ends with a gap whose next value has not been read."""
+
+    def __init__(self, stream: RowStream, columns: Mapping[int, OutputColumn], guard: Guard) -> None:
+        self.data_types = stream.data_types
+        self._stream = stream
+        self._columns = columns
+        self._guard = guard
+        self._before: dict[int, Points] = {}
+        """The last point of each column in the batches that were returned."""
+        self._waiting: deque[Rows] = deque()
+        self._waiting_bytes = 0
+        self._firsts: dict[int, deque[Points]] = {place: deque() for place in columns}
+        """The first point of each column in each waiting batch that has one."""
+
+    async def next_rows(self) -> Rows:
+        if not self._waiting and not await self._read():
+            return empty_rows(self.data_types)
+        rows = self._waiting.popleft()
+        filled = list(rows.columns)
+        for place, output in self._columns.items():
+            column, firsts, before = rows.columns[place], self._firsts[place], self._before.get(place)
+            if last := _point_of(column, rows.times, -1):
+                firsts.popleft()
+                self._before[place] = last
+            if column.valid is None or not (before or last):
+                continue
+            while not column.valid[-1] and not firsts and await self._read():
+                pass
+            fill = _fill_dates if output.logical_type is LogicalType.DATE else _fill_linear
+            filled[place] = fill(column, rows.times, before, firsts[0] if firsts else None)
+        self._waiting_bytes -= rows.size_bytes
+        self._guard.track_memory(self, self._waiting_bytes)
+        return Rows(rows.times, tuple(filled))
+
+    def close(self) -> None:
+        self._waiting.clear()
+        self._guard.track_memory(self, 0)
+        self._stream.close()
+
+    async def _read(self) -> bool:
+        """Let one more batch wait. Returns False at the end."""
+        rows = await self._stream.next_rows()
+        for begin in range(0, len(rows), _ROWS_AT_ONCE):
+            part = rows.slice(begin, begin + _ROWS_AT_ONCE)
+            self._waiting.append(part)
+            self._waiting_bytes += part.size_bytes
+            for place, firsts in self._firsts.items():
+                if point := _point_of(part.columns[place], part.times, 0):
+                    firsts.append(point)
+        self._guard.track_memory(self, self._waiting_bytes)
+        return len(rows) > 0
+
+
+def _point_of(column: Column, times: Times, which: int) -> Points | None:
+    """A copy of the first (0) or last (-1) point of a column, if it has any."""
+    places = range(len(times)) if column.valid is None else np.flatnonzero(column.valid)
+    return Points(times[[places[which]]], column.values[[places[which]]]) if len(places) else None
+
+
+def _fill_previous(column: Column, times: Times, before: Points | None, within: int | None) -> Column:
+    """Replace null cells by the previous value, if that is at most `within` away."""
+    if column.valid is None:
+        return column
+    latest = np.maximum.accumulate(np.where(column.valid, np.arange(len(times)), -1))
+    found = latest >= 0
+    values, value_times = column.values[latest], times[latest]
+    if before is not None:
+        values[~found], value_times[~found] = before.values, before.times
+        found = np.ones(len(times), np.bool_)
+    if within is not None:
+        found = found & (distances(times, value_times) <= within)
+    return Column(np.where(found, values, column.values), None if found.all() else found)
+
+
+def _fill_linear(column: Column, times: Times, before: Points | None, after: Points | None) -> Column:
+    """Replace null cells by linear interpolation between the last value before them and the next one after them."""
+    assert column.valid is not None, "there are gaps"
+    known = [each for each in (before, column.present(times), after) if each is not None]
+    at, values = np.concatenate([each.times for each in known]), np.concatenate([each.values for each in known])
+    following = np.cumsum(column.valid) + (before is not None)
+    gaps = np.flatnonzero(~column.valid & (following > 0) & (following < len(at)))
+    high = following[gaps]
+    first, last = values[high - 1], values[high]
+    length, part = distances(at[high - 1], at[high]), distances(at[high - 1], times[gaps])
+    filled, valid = column.values.copy(), column.valid.copy()
+    if values.dtype == np.int64 and np.abs(values.astype(np.float64)).max() >= EXACT_IN_DOUBLE:
+        length, first, last = length.astype(object), first.astype(object), last.astype(object)
+        scaled = first * length + (last - first) * part.astype(object)
+        filled[gaps] = np.where(scaled < 0, -(-scaled // length), scaled // length)
+    else:
+        with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid values
+            filled[gaps] = first + subtract(last, first) * (part / length)
+    valid[gaps] = True
+    return Column(filled, None if valid.all() else valid)
+
+
+def _fill_dates(column: Column, times: Times, before: Points | None, after: Points | None) -> Column:
+    """As `_fill_linear`, for dates such as 20240229."""
+    around = [each and Points(each.times, _days_of(each.values)) for each in (before, after)]
+    filled = _fill_linear(Column(_days_of(column.values), column.valid), times, *around)
+    days = filled.values.astype("M8[D]")
+    months = days.astype("M8[M]")
+    years = months.astype("M8[Y]")
+    numbers = (years.astype(np.int64) + 1970) * 10_000 + ((months - years).astype(np.int64) + 1) * 100
+    return Column((numbers + (days - months).astype(np.int64) + 1).astype(column.values.dtype), filled.valid)
+
+
+def _days_of(dates: Values) -> Values:
+    """The days from 1970 to some dates."""
+    months = (dates // 10_000 - 1970) * 12 + dates // 100 % 100 - 1
+    days: Values = months.astype("M8[M]").astype("M8[D]").astype(np.int64) + dates % 100 - 1
+    return days
+
+
+def _fill_constant(column: Column, output: OutputColumn, constant: Constant) -> Column:
+    """Replace null cells by a constant. The column stays as it is if the constant does not fit its type."""
+    data_type, is_date = output.data_type, output.logical_type is LogicalType.DATE
+    if column.valid is None or output.logical_type is LogicalType.BLOB:
+        return column
+    kind = type(constant.value)
+    if kind is not str if is_date else data_type not in _FILLED_BY[kind]:
+        return column
+    text = constant.value if isinstance(constant.value, str) else constant.text
+    try:
+        text = str(date_number(text)) if is_date else text
+        value = text.encode() if data_type is DataType.TEXT else CONVERTERS[data_type](text)
+    except ValueError:
+        return column
+    values = column.values.copy()
+    values[~column.valid] = value
+    return Column(values)

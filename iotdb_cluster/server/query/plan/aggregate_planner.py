@@ -1,0 +1,235 @@
+"""Plans the aggregates of scopes. If possible, points are aggregated where they are stored, and many scopes at once."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from dataclasses import replace
+from functools import lru_cache, partial
+from itertools import groupby, islice, product, repeat
+
+from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregator_of
+from iotdb_cluster.server.query.aggregate.class_aggregator import ClassAggregator
+from iotdb_cluster.server.query.aggregate.operators import AggregatorFor, Input, aggregate_rows, combine_aggregates
+from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
+from iotdb_cluster.server.query.functions.aggregates import arguments_of
+from iotdb_cluster.server.query.functions.calendar import Calendar
+from iotdb_cluster.server.query.functions.evaluation import Batch, needs_all_rows
+from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
+from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, kind_of, stored_as
+from iotdb_cluster.server.query.functions.windows import Grid, Groups
+from iotdb_cluster.server.query.operators.evaluate import filter_rows
+from iotdb_cluster.server.query.operators.sort import materialize
+from iotdb_cluster.server.query.operators.streams import Computed, Concat, RowStream, SharedRows, all_rows, in_memory
+from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.server.query.plan.weighted_clauses import range_of
+from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
+from iotdb_cluster.server.query.remote.aggregate_bytes import MAX_CELLS
+from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.row_scan import scan_rows
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.selection import BOUND_MATCHES
+from iotdb_cluster.sql.expressions import Call, Expression, Path, merged_in, parts_of, paths_in, replaced
+from iotdb_cluster.sql.tree import Grouping, TimeGroups
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.schema import DataType
+
+_NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
+"""Functions whose result is null if an argument is."""
+
+_SERIES_TOGETHER = 16
+"""About so many series are open at once for aggregates of rows. Each holds a batch in memory."""
+
+
+def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit: int | None = None) -> RowStream:
+    """The rows of a scope at which its condition is true. The caller needs at most `limit` of them."""
+    pushed, residual = scope.pushed
+    condition = all_of(times, pushed)
+    if not scope.aggregates and scope.scanned is not None:
+        return scan_rows(sources, scope.series, condition, range(scope.scanned), limit)
+    stream = scan_rows(sources, scope.series, condition, range(len(scope.series)))
+    if residual is None:
+        return stream
+    stream = materialize(stream, sources.context) if needs_all_rows(residual) else stream
+    return filter_rows(stream, scope.layout, residual)
+
+
+class AggregatePlanner:
+    """Plans the aggregates of one query. Each stream has the columns of `Scope.result_layout`."""
+
+    def __init__(self, bound: BoundQuery, sources: Sources, finder: RouteFinder) -> None:
+        self._times = bound.times
+        self._grouping = grouping = bound.query.grouping
+        self._context = context = sources.context
+        self._sources = sources
+        self._finder = finder
+        self._classes = bound.classes
+        self.calendar = (
+            Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
+        )
+        self._shows_last = isinstance(grouping, TimeGroups) and grouping.left_open
+        self._weighted: WeightedAggregator | None = None
+        if scope := next((each for each in bound.scopes if each.weighted), None):
+            present = sources.node.now() if context.present is None else context.present
+            within = range_of(scope, bound.times, has_windows=self.calendar is not None).until(present)
+            self._weighted = WeightedAggregator(sources, finder, within, is_left_open=self._shows_last)
+
+    def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
+        """The groups of each scope. With windows, `offset` and `limit` choose among those of all scopes."""
+        count = 1 if self.calendar is None else self.calendar.count
+        end = count * len(scopes) if limit is None else offset + limit
+        if len(scopes) == 1 and offset < min(count, end):
+            yield scopes[0], self._groups(scopes[0], range(offset, min(count, end)))
+            return
+        chosen = (
+            (scope, range(max(0, offset - at * count), min(count, end - at * count))) for at, scope in enumerate(scopes)
+        )
+        for numbers, run in groupby(chosen, key=lambda each: each[1]):
+            if not numbers:
+                continue
+            for some in self._together([scope for scope, _ in run], numbers):
+                if len(some) == 1:
+                    yield some[0], self._groups(some[0], numbers)
+                    continue
+                joined = joined_scope(some)
+                shared = SharedRows(self._groups(joined, numbers))
+                end_of_group, at = len(joined.aggregates), 0
+                for scope in some:
+                    yield scope, shared.columns([*range(at, at + len(scope.aggregates)), end_of_group])
+                    at += len(scope.aggregates)
+
+    def _together(self, scopes: Sequence[Scope], numbers: range) -> Iterator[tuple[Scope, ...]]:
+        """Divide scopes into runs that are aggregated at once. That takes about as long as for one of them."""
+        has_windows = self._grouping is None or self.calendar is not None
+        most = min(BOUND_MATCHES, MAX_CELLS // (numbers.stop - numbers.start)) if has_windows else 0
+        run: list[Scope] = []
+        size = 0
+        for scope in scopes:
+            can_share = scope.where is None and (scope.unweighted is None or scope.unweighted.stored is not None)
+            own = max(len(scope.series), len(scope.aggregates)) if can_share else most + 1
+            if run and size + own > most:
+                yield tuple(run)
+                run, size = [], 0
+            run.append(scope)
+            size += own
+        yield tuple(run)
+
+    def _groups(self, scope: Scope, numbers: range) -> RowStream:
+        if self.calendar is None and self._grouping is not None:
+            return Computed(_types_of(scope), [partial(self._groups_of_rows, scope, self._grouping)])
+        grids = iter([Grid(1)]) if self.calendar is None else self.calendar.grids(numbers)
+        others = scope.unweighted
+        inputs = self._inputs(others) if others is not None and others.stored is None else None
+        if self.calendar is None or self.calendar.is_regular:
+            return self._windows(scope, next(grids), inputs)
+        return Concat(_types_of(scope), map(self._windows, repeat(scope), grids, repeat(inputs)))
+
+    def _windows(self, scope: Scope, grid: Grid, inputs: Sequence[Input] | None) -> RowStream:
+        if scope.weighted:
+            blocks = grid.blocks(len(scope.aggregates))
+            return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
+        if scope.stored is not None and not grid.overlaps:
+            condition = all_of(self._times, scope.pushed[0])
+            return combine_aggregates(
+                self._aggregators(grid),
+                scope.stored,
+                condition,
+                grid,
+                scope.rules,
+                self._context,
+                shows_last=self._shows_last,
+            )
+        assert self._classes is None, "the rows of a sample would pass for those of its class"
+        rows_of = partial(aggregate_rows, inputs or self._inputs(scope), scope.aggregates, scope.rules, self._context)
+        steps = (
+            partial(rows_of, Groups.of(block), block.lasts() if self._shows_last else block.starts())
+            for block in grid.blocks(len(scope.aggregates))
+        )
+        return Computed(_types_of(scope), steps)
+
+    def _aggregators(self, grid: Grid) -> AggregatorFor:
+        if self._classes is None:
+            return partial(aggregator_of, self._sources, windows=grid.windows)
+        return partial(ClassAggregator, self._finder, self._classes.members)
+
+    async def _with_weighted(self, scope: Scope, block: Grid, inputs: Sequence[Input] | None) -> Rows:
+        """The rows of a scope that has time-weighted aggregates. Its other aggregates take their usual way."""
+        assert self._weighted is not None, "the planner has seen the scope"
+        found = await self._weighted.columns(list(scope.weighted.values()), Groups.of(block))
+        weighted, lasts = dict(zip(scope.weighted, found, strict=True)), block.lasts()
+        others: Iterator[Column] = iter(())
+        if scope.unweighted is not None:
+            others = iter((await all_rows(self._windows(scope.unweighted, block, inputs))).columns)
+        columns = [weighted[place] if place in weighted else next(others) for place in range(len(scope.aggregates))]
+        return Rows(lasts if self._shows_last else block.starts(), (*columns, Column(lasts)))
+
+    async def _groups_of_rows(self, scope: Scope, grouping: Grouping) -> Rows:
+        """Sessions and other groups that follow from the rows. All rows are in memory."""
+        with closing(self._all_rows(scope)) as everything:
+            rows, control, kind = await everything.next_rows(), None, None
+            if scope.control is not None:
+                control, kind = Batch(rows, scope.layout).column(scope.control), kind_of(scope.control, scope.kinds)
+                if (kept := kept_rows(grouping, control)) is not None:
+                    rows, control = rows.where(kept), control.where(kept)
+            groups = row_groups(grouping, rows.times, control, kind)
+            if not groups.count:
+                return empty_rows(_types_of(scope))
+            inputs = [Input(lambda *_: in_memory(rows, everything.data_types), scope.layout, _feeds(scope))]
+            return await aggregate_rows(inputs, scope.aggregates, scope.rules, self._context, groups, groups.starts)
+
+    def _all_rows(self, scope: Scope) -> RowStream:
+        return materialize(filtered_rows(scope, self._times, self._sources), self._context)
+
+    def _inputs(self, scope: Scope) -> list[Input]:
+        """The rows to aggregate. If calls do not depend on other series, only a few series are open at a time."""
+        feeds = _feeds(scope)
+        if needs_all_rows(scope.where, *scope.aggregates):
+            shared = SharedRows(self._all_rows(scope))
+            return [Input(lambda *_: shared.columns(range(len(scope.series))), scope.layout, feeds)]
+        if scope.where is not None or not all(_ignores_other_rows(arguments) for _, arguments in feeds):
+            return [Input(partial(self._between, scope), scope.layout, feeds)]
+        of_paths: dict[tuple[str, ...], list[tuple[int, Sequence[Expression]]]] = {}
+        for feed in feeds:
+            of_paths.setdefault(tuple(paths_in(*feed[1])), []).append(feed)
+        known = {series.path: series for series in scope.series}
+        inputs: list[Input] = []
+        # Series of one device mostly have the same times, so their rows are joined at no cost.
+        for _, run in groupby(of_paths, key=lambda paths: split_series(paths[0])[0]):
+            while some := list(islice(run, _SERIES_TOGETHER)):
+                part = replace(scope, series=tuple({path: known[path] for each in some for path in each}.values()))
+                own = [feed for each in some for feed in of_paths[each]]
+                inputs.append(Input(partial(self._between, part), part.layout, own))
+        return inputs
+
+    def _between(self, scope: Scope, first: int, last: int) -> RowStream:
+        return filtered_rows(scope, time_range(first, last, self._times), self._sources)
+
+
+def _types_of(scope: Scope) -> DataTypes:
+    return (*[stored_as(scope.kinds[call]) for call in scope.aggregates], DataType.INT64)
+
+
+def _feeds(scope: Scope) -> list[tuple[int, Sequence[Expression]]]:
+    """The number and the arguments of each call. A call of merged series comes once for each of them."""
+    feeds: list[tuple[int, Sequence[Expression]]] = []
+    for number, call in enumerate(scope.aggregates):
+        merged = merged_in(call) if call.name != "count_time" else []
+        for chosen in product(*[map(Path, each.paths) for each in merged]):
+            series = dict(zip(merged, chosen, strict=True))
+            feeds.append((number, [replaced(each, series) for each in arguments_of(call)]))
+    return feeds
+
+
+def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
+    """True if rows count only where a series of the arguments has a value. The last argument decides that."""
+    parts = list(parts_of(arguments[-1]))
+    is_strict = all(part.name in _NULL_IF_NULL for part in parts if isinstance(part, Call))
+    return is_strict and any(isinstance(part, Path) for part in parts)
+
+
+@lru_cache(8)
+def joined_scope(scopes: tuple[Scope, ...]) -> Scope:
+    """One scope with the series and the aggregates of several."""
+    series = tuple([each for scope in scopes for each in scope.series])
+    kinds = {name: kind for scope in scopes for name, kind in scope.kinds.items()}
+    return Scope(scopes[0].rules, (), series, kinds, (), tuple([call for each in scopes for call in each.aggregates]))

@@ -1,0 +1,388 @@
+"""Plans a SELECT: a chain of operators for each scope, and operators over all scopes."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import chain, islice
+
+from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
+from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once
+from iotdb_cluster.server.query.aggregate.fill_at_time import filled_row
+from iotdb_cluster.server.query.aggregate.select_last import MANY_SERIES, LastSeries, rows_of_few, rows_of_many
+from iotdb_cluster.server.query.answer import Answer
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates
+from iotdb_cluster.server.query.functions.sql_types import NUMBERS, kind_of, stored_as
+from iotdb_cluster.server.query.functions.windows import Grid
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.operators.evaluate import evaluate, filter_rows
+from iotdb_cluster.server.query.operators.fill import fill_gaps
+from iotdb_cluster.server.query.operators.sort import SortColumn, materialize
+from iotdb_cluster.server.query.operators.streams import Computed, Concat, Limit, Pages, RowStream, Step, in_memory
+from iotdb_cluster.server.query.plan.aggregate_planner import AggregatePlanner, filtered_rows
+from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
+from iotdb_cluster.server.query.plan.by_device import DeviceBatches, plain_devices
+from iotdb_cluster.server.query.plan.class_binder import ClassBinder
+from iotdb_cluster.server.query.plan.device_aggregates import DeviceAggregates
+from iotdb_cluster.server.query.plan.explain import explain
+from iotdb_cluster.server.query.plan.row_order import RowOrder
+from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.server.query.predicates import PointFilters, all_of, time_range
+from iotdb_cluster.server.query.rows import DataTypes, empty_rows
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.query.scan.reverse_scan import LastRow, ReverseScan
+from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.series_runs import RunFinder, SeriesRun, in_batches, without_repeats
+from iotdb_cluster.server.query.scan.sources import Sources
+from iotdb_cluster.server.query.selection import Catalog, KnownSeries
+from iotdb_cluster.sql.expressions import text_of
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
+from iotdb_cluster.storage.columns.filters import time_bounds
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.schema import DataType
+
+MayRead = Callable[[str], bool] | None
+Require = Callable[[Iterable[str]], None]
+
+_SCOPES_TOGETHER = 1_000
+"""So many devices are measured at once. Calls to other nodes take a limited number of series."""
+
+_LAST_PLACES = {"time": None, "timeseries": 0, "value": 1, "datatype": 2}
+"""The columns by which ORDER BY can sort the rows of SELECT LAST. None is the time."""
+
+_NEWEST_FIRST = SortColumn(None, descending=True)
+
+
+class QueryPlanner:
+    """Binds and plans one query."""
+
+    def __init__(self, node: NodeParts, context: QueryContext, rules: Rules) -> None:
+        self._node = node
+        self._context = context
+        self._rules = rules
+        self._catalog = CatalogReader(node, context)
+        self._sources = Sources(node, context, self._catalog.members)
+
+    @property
+    def catalog(self) -> CatalogReader:
+        """For a caller that binds by itself. `answer` reads from the members that this reader has caught up."""
+        return self._catalog
+
+    async def bound(
+        self,
+        query: Query,
+        may_read: MayRead = None,
+        require: Require = lambda paths: None,
+        *,
+        grants: frozenset[str] | None = None,
+        needs_all_series: bool = False,
+    ) -> BoundQuery:
+        """Find the series of the query and bind it to them. Without `may_read`, all series count.
+
+        `require` gets the series that will be read, and raises an error to refuse them. If these two restrict the user,
+        `grants` must have the paths at and below which they do not. Unless the caller `needs_all_series`, the scopes
+        may have only samples of many devices.
+        """
+        binder = Binder(query, self._rules, self._node.caches.of(StatementCache))
+        by_classes = None
+        if (query.by_device or query.levels or query.tags) and not needs_all_series:
+            by_classes = ClassBinder(self._catalog, query, self._rules, binder.patterns)
+            sampled = await by_classes.bound(grants, lambda found: self._with_tags(query, _readable(found, may_read)))
+            if sampled is not None:
+                return sampled
+        runs = RunFinder(self._catalog, binder.patterns, self._rules) if binder.may_read_runs else None
+        if runs is not None and await runs.has_many():
+            return await self._bound_to_runs(binder, runs, may_read, require)
+        catalog = await self._catalog.matching(binder.patterns, self._rules)
+        if runs is not None and not runs.remember(sum(map(len, catalog.values()))) and await runs.can_list():
+            return await self._bound_to_runs(binder, runs, may_read, require)
+        if by_classes is not None:
+            by_classes.remember(catalog)
+        catalog = _readable(catalog, may_read)
+        if more := binder.device_patterns(catalog):
+            catalog = {**catalog, **_readable(await self._catalog.matching(more, self._rules), may_read)}
+        self._context.check()
+        bound = binder.bind(self._with_tags(query, catalog))
+        require(series.path for scope in bound.scopes for series in scope.series)
+        return bound
+
+    def _with_tags(self, query: Query, catalog: Catalog) -> Catalog:
+        if not query.tags:
+            return catalog
+        with_tags = self._node.cluster.state.tag_keys.with_tags
+        return {
+            pattern: [KnownSeries(with_tags(each.schema), each.group) for each in found]
+            for pattern, found in catalog.items()
+        }
+
+    async def _bound_to_runs(
+        self, binder: Binder, finder: RunFinder, may_read: MayRead, require: Require
+    ) -> BoundQuery:
+        """Bind SELECT LAST to the first series of each pattern. The others are found while the rows are read."""
+        sample: dict[str, Sequence[KnownSeries]] = {}
+        sources: list[Iterable[SeriesRun]] = []
+        for pattern in binder.patterns:
+            runs = await finder.runs(pattern, may_read)
+            first = next(runs, None)
+            if first is None:
+                sample[pattern] = ()
+            else:
+                sample[pattern] = SeriesRun(first.devices[:1], first.measurements[:1], first.group).series
+                sources.append(chain([first], runs))
+        bound = binder.bind(sample)
+
+        def permitted(batch: Sequence[SeriesRun]) -> Sequence[SeriesRun]:
+            require(path for run in batch for path in run.paths)
+            return batch
+
+        every = sources[0] if len(sources) == 1 else without_repeats(chain.from_iterable(sources))
+        return replace(bound, runs=map(permitted, in_batches(every))) if sources else bound
+
+    async def explain(self, bound: BoundQuery) -> Answer:
+        """What the query would read, and where."""
+        return await explain(bound, self._sources, self._catalog.finder)
+
+    def answer(self, bound: BoundQuery) -> Answer:
+        """Plan the query. Points are read when a client asks for pages."""
+        query = bound.query
+        if not bound.scopes:
+            return Answer(bound.columns, "QUERY", (Pages(in_memory(empty_rows(()), ())),))
+        plan = _Plan(bound, self._sources, self._catalog.finder)
+        if query.last:
+            return Answer(bound.columns, "LAST", (Pages(plan.last_points()),), on_close=self._sources.close)
+        pages = tuple(map(Pages, [plan.rows()] if query.aligned else plan.columns_apart()))
+        operation = _operation_of(bound)
+        return Answer(bound.columns, operation, pages, operation != "AGGREGATION", query.aligned, self._sources.close)
+
+
+def _operation_of(bound: BoundQuery) -> str:
+    """The kind of a query, as clients are told."""
+    if bound.query.grouping is not None:
+        return "GROUPBY"
+    if bound.scopes[0].aggregates:
+        return "AGGREGATION"
+    return "FILL" if bound.query.fill_at else "QUERY"
+
+
+def _readable(catalog: Catalog, may_read: MayRead) -> Catalog:
+    if may_read is None:
+        return catalog
+    return {name: [each for each in found if may_read(each.path)] for name, found in catalog.items()}
+
+
+class _Plan:
+    """The operators of one query. No series is opened before its rows are needed.
+
+    Within a scope, rows have its labels, its outputs, and then the expressions of ORDER BY, which only sorts need.
+    """
+
+    def __init__(self, bound: BoundQuery, sources: Sources, finder: RouteFinder) -> None:
+        self._bound = bound
+        self._finder = finder
+        self._query = query = bound.query
+        self._context = sources.context
+        self._sources = sources
+        self._aggregates = AggregatePlanner(bound, sources, finder)
+        self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
+        """How many of the first rows the answer needs. None means all, as FILL may."""
+        self._last_rows: dict[Scope, LastRow | None] = {}
+
+    def last_points(self) -> RowStream:
+        """SELECT LAST."""
+        query = self._query
+        stream = Computed((DataType.TEXT,) * 3, self._last_point_steps())
+        keys: list[SortColumn] = []
+        for key in query.order:
+            name = str(key.by) if isinstance(key.by, SortBy) else text_of(key.by)
+            if name.lower() not in _LAST_PLACES:
+                raise ExpressionRefused(f"SELECT LAST can be sorted by {', '.join(_LAST_PLACES)}, not by {name[:60]}")
+            keys.append(SortColumn(_LAST_PLACES[name.lower()], key.descending))
+        return self._limited(materialize(stream, self._context, keys) if keys else stream)
+
+    def _last_point_steps(self) -> Iterable[Step]:
+        bound, sources = self._bound, self._sources
+        (scope,) = bound.scopes
+        condition = all_of(bound.times, scope.pushed[0])
+        if bound.runs is not None:
+            return (partial(rows_of_many, sources, LastSeries.of(runs, scope.rules), condition) for runs in bound.runs)
+        if len(scope.series) >= MANY_SERIES:
+            return [partial(rows_of_many, sources, scope.last_series, condition)]
+        return [partial(rows_of_few, sources, scope.stored or AggregatePlan((), ()), condition, scope.rules)]
+
+    def columns_apart(self) -> list[RowStream]:
+        """DISABLE ALIGN: an independent stream for each column."""
+        streams = []
+        for column, scope in zip(self._bound.distinct, self._bound.scopes, strict=True):
+            alone = BoundQuery(self._query, (column,), (column,), (scope,), self._bound.times)
+            streams.append(_Plan(alone, self._sources, self._finder).rows())
+        return streams
+
+    def rows(self) -> RowStream:
+        """The rows of all scopes, after FILL, ORDER BY and LIMIT."""
+        scopes = self._bound.scopes
+        shown = tuple([column.data_type for column in self._bound.distinct])
+        types = shown + tuple([_type_of_key(scopes, place) for place in range(len(scopes[0].keys))])
+        order = RowOrder.of(self._bound, len(shown))
+        stream: RowStream = Concat(types, self._scope_streams(order, types))
+        if order.across_scopes:
+            stream = materialize(stream, self._context, order.across_scopes, self._needed_rows)
+        if len(types) > len(shown):
+            stream = evaluate(stream, Layout((), {}), range(len(shown)), shown)
+        return stream if self._limit_chooses_windows(order) else self._limited(stream)
+
+    def _limit_chooses_windows(self, order: RowOrder) -> bool:
+        """Each window is a row, even without points. So LIMIT and OFFSET may choose them before any point is read."""
+        if self._aggregates.calendar is None or order.needs_sort or self._query.fill or self._query.having:
+            return False
+        return not self._has_sample_devices and not any(scope.needs_all_rows for scope in order.scopes)
+
+    @property
+    def _has_sample_devices(self) -> bool:
+        """True if each scope stands for many devices, which all have rows of their own."""
+        return self._query.by_device and self._bound.classes is not None
+
+    def _limited(self, stream: RowStream) -> RowStream:
+        query = self._query
+        return Limit(stream, query.offset, query.limit) if query.offset or query.limit is not None else stream
+
+    # ---- scopes
+
+    def _scope_streams(self, order: RowOrder, types: DataTypes) -> Iterator[RowStream]:
+        """The rows of the scopes, one after the other. Each is filled alone, so it never gets a value of another."""
+        query, scopes = self._query, order.scopes
+        alone = partial(self._raw_rows, order, types)
+        needed_rows = None if order.across_scopes else self._needed_rows
+        if self._has_sample_devices:
+            devices = DeviceAggregates(self._finder, self._bound, self._aggregates.calendar, types)
+            if query.fill or (order.within_scope and not order.across_scopes):
+                yield from devices.each_device(partial(self._sorted_and_filled, order=order))
+            else:
+                yield devices.rows(needed_rows)
+            return
+        if scopes[0].aggregates:
+            offset, limit = (query.offset, query.limit) if self._limit_chooses_windows(order) else (0, None)
+            for scope, groups in self._aggregates.streams(scopes, offset, limit):
+                yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
+            return
+        may_scan = query.by_device and not (order.within_scope or query.fill or query.fill_at)
+        plain = plain_devices(self._finder, scopes, self._bound.times, needed_rows) if may_scan else None
+        if plain is None:
+            yield from map(alone, scopes)
+        else:
+            yield from DeviceBatches(self._finder, plain, types, needed_rows).streams(alone)
+
+    def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
+        """The rows of a scope without aggregates."""
+        if order.within_scope == [_NEWEST_FIRST] and self._can_read_backwards(scope):
+            return self._filled(scope, self._backwards(scope, order.scopes, types))
+        limit = None if order.within_scope else self._needed_rows
+        return self._sorted_and_filled(scope, self._plain(scope, types, limit), order)
+
+    def _sorted_and_filled(self, scope: Scope, stream: RowStream, order: RowOrder) -> RowStream:
+        """Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after it."""
+        fill = self._query.fill
+        if fill is not None and fill.method is FillMethod.PREVIOUS:
+            return self._filled(scope, self._sorted(stream, order.within_scope))
+        stream = self._filled(scope, stream)
+        # A sort over all scopes orders the rows of each one, too.
+        return stream if order.across_scopes else self._sorted(stream, order.within_scope)
+
+    def _sorted(self, stream: RowStream, keys: list[SortColumn]) -> RowStream:
+        return materialize(stream, self._context, keys, self._needed_rows) if keys else stream
+
+    def _filled(self, scope: Scope, stream: RowStream) -> RowStream:
+        if self._query.fill is None:
+            return stream
+        # If paths need a match, a series that a device lacks is not one whose values are null.
+        outputs = enumerate(scope.outputs, len(scope.labels))
+        places = [place for place, output in outputs if output is not None or not scope.rules.needs_match]
+        columns = {place: self._bound.distinct[place] for place in places}
+        return fill_gaps(stream, self._query.fill, columns, self._context)
+
+    def _results(self, scope: Scope, stream: RowStream, types: DataTypes) -> RowStream:
+        """The outputs of a scope, from the results of its aggregates."""
+        if scope.needs_all_rows:
+            stream = materialize(stream, self._context)
+        if scope.having is not None:
+            stream = filter_rows(stream, scope.result_layout, scope.having)
+        is_sparse = not scope.rules.keeps_empty_rows and self._query.grouping is None
+        return self._outputs(scope, stream, types, is_sparse=is_sparse)
+
+    def _plain(self, scope: Scope, types: DataTypes, limit: int | None, span: Span | None = None) -> RowStream:
+        """The outputs of a scope without aggregates, in order of time. `span` further limits their times."""
+        fill_at, times = self._query.fill_at, self._bound.times
+        if fill_at is not None:
+            row = partial(filled_row, scope.series, fill_at, self._sources)
+            return self._outputs(scope, Computed(tuple([each.data_type for each in scope.series]), [row]), types)
+        if span is not None:
+            times = time_range(*span, times)
+        stream = filtered_rows(scope, times, self._sources, limit)
+        if scope.needs_all_rows:
+            stream = materialize(Limit(stream, 0, None if scope.scanned is None else limit), self._context)
+        is_sparse = scope.scanned is None and (not scope.rules.keeps_empty_rows or scope.is_sparse)
+        stream = self._outputs(scope, stream, types, is_sparse=is_sparse)
+        return stream if limit is None or not scope.labels else Limit(stream, 0, limit)
+
+    def _outputs(self, scope: Scope, stream: RowStream, types: DataTypes, *, is_sparse: bool = False) -> RowStream:
+        """With `is_sparse`, rows in which no output has a value are left out."""
+        if not is_sparse and scope.projection == list(range(len(stream.data_types))):
+            return stream
+        needed = range(len(scope.labels), len(scope.labels) + len(scope.outputs)) if is_sparse else None
+        return evaluate(stream, scope.result_layout, scope.projection, types, needed)
+
+    # ---- ORDER BY TIME DESC
+
+    def _can_read_backwards(self, scope: Scope) -> bool:
+        """True if plain rows are read backwards instead of being sorted.
+
+        For several devices, that only saves time if a limit leaves the first rows, and if no condition on values makes
+        many calls for each device necessary.
+        """
+        if self._query.fill_at or scope.needs_all_rows or needs_all_rows(scope.where):
+            return False
+        return not scope.labels or (self._needed_rows is not None and scope.where is None)
+
+    def _backwards(self, scope: Scope, scopes: Sequence[Scope], types: DataTypes) -> RowStream:
+        async def last_until(time: int) -> LastRow | None:
+            if time < GREATEST_TIME:
+                return (await self._last_rows_of([scope], time))[scope]
+            if scope not in self._last_rows:
+                first = scopes.index(scope)
+                self._last_rows |= await self._last_rows_of(scopes[first : first + _SCOPES_TOGETHER], time)
+            return self._last_rows[scope]
+
+        def between(first: int, last: int) -> RowStream:
+            return self._plain(scope, types, None, (first, last))
+
+        return Limit(ReverseScan(types, between, last_until, self._context, self._needed_rows), 0, self._needed_rows)
+
+    async def _last_rows_of(self, scopes: Sequence[Scope], until: int) -> dict[Scope, LastRow | None]:
+        """The last row of each scope up to a time. To find those of many scopes takes about as long as for one."""
+        bounds = [time_bounds(PointFilters(all_of(self._bound.times, scope.pushed[0])).of(0)) for scope in scopes]
+        times = time_range(min(first for first, _ in bounds), min(until, max(last for _, last in bounds)))
+        plan = AggregatePlan.of_each([each for scope in scopes for each in scope.series], Function.MAX_TIME)
+        aggregates = await aggregate_once(self._sources, plan, times, Grid(1))
+        every = (aggregates[position].alone for position in range(len(plan.series)))
+        return {scope: _last_row(islice(every, len(scope.series))) for scope in scopes}
+
+
+def _last_row(series: Iterable[PartialAggregates]) -> LastRow | None:
+    """The last points of some series may come with some earlier ones, which tell how frequent they are."""
+    found = [(int(each.max_time[0]), int(each.min_time[0]), int(each.count[0])) for each in series if each.count[0]]
+    steps = [(last - first) // (count - 1) for last, first, count in found if count > 1]
+    return LastRow(max(found)[0], min(steps, default=1)) if found else None
+
+
+def _type_of_key(scopes: Sequence[Scope], place: int) -> DataType:
+    """The type of a sort key. If devices have different numbers, it is DOUBLE."""
+    kinds = {kind_of(key, scope.kinds) for scope in scopes if (key := scope.keys[place]) is not None}
+    types = {stored_as(kind) for kind in kinds if kind is not None}
+    if len(types) > 1 and not NUMBERS.issuperset(types):
+        raise ExpressionRefused(
+            f"a key of ORDER BY is {' and '.join(sorted(each.name for each in types))} in the devices"
+        )
+    return DataType.DOUBLE if len(types) > 1 else next(iter(types), DataType.TEXT)

@@ -1,0 +1,291 @@
+"""Replaces the paths in the expressions of a query by series, checks their types, and makes scopes of them."""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from math import prod
+
+from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, kind_of_aggregate
+from iotdb_cluster.server.query.functions.constants import COMPARING, with_typed_constants
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType, kind_of
+from iotdb_cluster.server.query.plan.scopes import Scope
+from iotdb_cluster.server.query.selection import Catalog, KnownSeries
+from iotdb_cluster.sql.expressions import (
+    END_OF_GROUP,
+    NULL,
+    Call,
+    Constant,
+    Expression,
+    MergedSeries,
+    Path,
+    combinations,
+    merged_in,
+    parts_of,
+    paths_in,
+    text_of,
+)
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.tree import ConditionGroups, Query
+from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path, split_series
+from iotdb_cluster.types.schema import DataType
+
+MAX_MATCHES = 250_000
+"""The most matches between a statement's paths and series, including repeats. Binding so many takes a few seconds."""
+
+_MOST_COMBINATIONS = 1000
+"""GROUP BY LEVEL reads the rows once for each pair of series in a function such as `max_by(a, b)`."""
+
+Choices = Callable[[Path], Sequence[Expression]]
+"""Returns the series that a path stands for."""
+
+
+class ScopeBinder:
+    """A path with wildcards can match several series. Then its expression becomes several ones, one for each."""
+
+    def __init__(self, query: Query, catalog: Catalog, rules: Rules) -> None:
+        self.query = query
+        self.rules = rules
+        self.catalog = catalog
+        self._known = {each.path: each for found in catalog.values() for each in found}
+        self._made = 0
+        """The number of expressions that paths have become. Products such as `* + *` make more than they match."""
+        self.sort_keys = self._sort_keys()
+        self.is_aggregated = any(has_aggregate(item.expression) for item in query.items)
+        if query.having is not None:
+            self._check_having(query.having)
+        if not self.is_aggregated and (query.grouping or query.levels or query.tags):
+            raise ExpressionRefused("Common queries and aggregated queries are not allowed to appear at the same time")
+
+    def scope(
+        self, labels: tuple[str, ...], outputs: Sequence[Expression | None], choices: Choices, compared: Choices
+    ) -> Scope:
+        """A scope with these outputs. `compared` returns the series of a path in WHERE, `choices` those elsewhere."""
+        query, control = self.query, self.query.control
+        where = None if query.where is None else self._condition(query.where, compared)
+        having = None if query.having is None else self._condition(query.having, choices)
+        keys = [self._only(key, choices, "order by") for key in self.sort_keys]
+        if control is not None:
+            if has_aggregate(control):
+                raise ExpressionRefused("Aggregation expression shouldn't exist in group by clause")
+            control = self._only(control, choices, "group by") or NULL
+        every = [*outputs, *keys, having, where, control]
+        kinds, series = self._kinds_of(filter(None, every))
+        *typed, having, where, control = [each and self._typed(each, kinds) for each in every]
+        outputs, keys = typed[: len(outputs)], typed[len(outputs) :]
+        aggregates = _aggregates(list(filter(None, (*outputs, having, *keys)))) if self.is_aggregated else ()
+        if not self.is_aggregated and any(map(has_aggregate, (*keys, having))):
+            raise ExpressionRefused("Raw data and aggregation hybrid query is not supported.")
+        tested = control if isinstance(query.grouping, ConditionGroups) else None
+        for clause, condition in (("WHERE", where), ("HAVING", having), ("GROUP BY CONDITION", tested)):
+            kind = None if condition is None else kind_of(condition, kinds)
+            if kind not in (DataType.BOOLEAN, None):
+                raise ExpressionRefused(
+                    f"The output type of the expression in {clause} clause should be BOOLEAN, "
+                    f"actual data type: {kind.name}."
+                )
+        return Scope(self.rules, labels, series, kinds, tuple(outputs), aggregates, where, control, having, tuple(keys))
+
+    # ---- paths
+
+    def matches(self, path: str, *, needed: bool = False) -> list[KnownSeries]:
+        """The series that a path matches below the paths of FROM. If they are `needed`, the rules may demand some."""
+        found: list[KnownSeries] = []
+        for pattern in patterns_below(path, self.query.prefixes):
+            if needed and self.rules.needs_match and not self.catalog[pattern]:
+                raise ExpressionRefused(f"{self.rules.path_text(pattern)} matches no time series")
+            found += self.catalog[pattern]
+        return found
+
+    def series(self, path: Path) -> list[Expression]:
+        """The series that a path matches."""
+        return [Path(series.path, self.shown(series, path.path)) for series in self.matches(path.path, needed=True)]
+
+    def shown(self, series: KnownSeries, pattern: str) -> str:
+        """The path of a series in the names of columns."""
+        return series.named_as(pattern) if self.rules.shows_aliases else series.path
+
+    def levels(self, path: Path) -> list[Expression]:
+        """GROUP BY LEVEL: groups of series whose names are equal at the given levels."""
+        groups: dict[str, dict[str, None]] = {}
+        last = nodes_of(path.path)[-1]
+        for series in self.matches(path.path, needed=True):
+            nodes = nodes_of(series.path)
+            kept = [node if at in (0, *self.query.levels) else "*" for at, node in enumerate(nodes[:-1])]
+            name = "*" if "*" in last else split_series(self.shown(series, path.path))[1]
+            groups.setdefault(".".join([*kept, name]), {})[series.path] = None
+        return [MergedSeries(tuple(paths), self.rules.path_text(name)) for name, paths in groups.items()]
+
+    # ---- expressions
+
+    def expanded(self, expression: Expression, choices: Choices) -> list[Expression]:
+        """The expressions that one expression with wildcards stands for."""
+        if isinstance(expression, Call) and expression.name == "count_time":
+            return self._times(expression, choices)
+        try:
+            found = combinations(expression, choices, 2 * MAX_MATCHES - self._made)
+        except OverflowError:
+            raise ExpressionRefused(
+                f"{text_of(expression)[:200]} means more than {MAX_MATCHES} columns: select fewer series at once"
+            ) from None
+        self._made += len(found)
+        return [_without_nulls(each) for each in found]
+
+    def _condition(self, condition: Expression, choices: Choices, *, negated: bool = False) -> Expression:
+        """A comparison must hold for all series that its paths match. A path without series is null."""
+        match condition:
+            case Call("not", (term,)):
+                return self._condition(term, choices, negated=not negated)
+            case Call("and" | "or" as name, terms):
+                name = "and" if (name == "and") != negated else "or"
+                return Call(name, tuple([self._condition(term, choices, negated=negated) for term in terms]))
+            case Call("between", (Path() as path, low, high)) if negated and self.rules.matches_below:
+                return self._condition(Call("or", (Call("<", (path, low)), Call(">", (path, high)))), choices)
+        found = list(dict.fromkeys(self.expanded(condition, lambda path: choices(path) or [NULL]))) or [NULL]
+        found = [Call("not", (each,)) for each in found] if negated else found
+        return found[0] if len(found) == 1 else Call("and", tuple(found))
+
+    def _only(self, expression: Expression, choices: Choices, clause: str) -> Expression | None:
+        """The one expression that `expression` stands for. None if a device lacks its series."""
+        found = self.expanded(expression, choices)
+        if len(found) == 1 or (not found and self.query.by_device):
+            return found[0] if found else None
+        problem = "shouldn't refer to more than one timeseries." if found else "doesn't exist."
+        (full,) = combinations(expression, lambda path: [Path(patterns_below(path.path, self.query.prefixes)[0])], 1)
+        raise ExpressionRefused(f"{text_of(full)} in {clause} clause {problem}")
+
+    def _times(self, call: Call, choices: Choices) -> list[Expression]:
+        """`count_time(*)` counts the different times of all series."""
+        if call.arguments != (Path("*"),):
+            raise ExpressionRefused("The parameter of count_time aggregation can only be '*'.")
+        if any(item.expression not in (call, END_OF_GROUP) for item in self.query.items):
+            raise ExpressionRefused(
+                "Count_time aggregation can only exist alone, and cannot used with other queries or aggregations."
+            )
+        if self.query.levels or self.query.tags:
+            raise ExpressionRefused(
+                "Count_time aggregation function using with group by level or tag is not supported."
+            )
+        paths = [each.path for each in choices(Path("*")) if isinstance(each, Path)]
+        return [replace(call, arguments=(MergedSeries(tuple(paths), "*"),))] if paths else []
+
+    def _sort_keys(self) -> list[Expression]:
+        """The expressions of ORDER BY. A name without series can be the alias of a column."""
+        query = self.query
+        named: dict[Expression, Expression] = {
+            Path(node_of(item.alias)): item.expression for item in query.items if item.alias is not None
+        }
+        return [key if any(map(self.matches, paths_in(key))) else named.get(key, key) for key in query.sort_expressions]
+
+    def _check_having(self, having: Expression) -> None:
+        if not has_aggregate(having):
+            raise ExpressionRefused("Expression of HAVING clause must to be an Aggregation")
+        if _has_raw_data(having):
+            raise ExpressionRefused("Raw data and aggregation result hybrid calculation is not supported.")
+        # With GROUP BY LEVEL, all paths name measurements only, so that they mean the same groups of series.
+        paths = paths_in(having, *[item.expression for item in self.query.items])
+        if self.query.levels and any(len(nodes_of(path)) > 1 for path in paths):
+            raise ExpressionRefused(
+                "When Having used with GroupByLevel: the suffix paths can only be measurement or one-level wildcard"
+            )
+
+    # ---- types
+
+    def _kinds_of(self, expressions: Iterable[Expression]) -> tuple[dict[Expression, SqlType], tuple[KnownSeries, ...]]:
+        """The types of all paths in some expressions, and their series."""
+        kinds: dict[Expression, SqlType] = {END_OF_GROUP: DataType.INT64}
+        series: dict[str, KnownSeries] = {}
+        known = self._known
+        for expression in expressions:
+            for part in parts_of(expression):
+                if isinstance(part, Path) and part.path != END_OF_GROUP.path:
+                    series[part.path] = found = known[part.path]
+                    kinds[part] = found.schema.logical_type or found.data_type
+                elif isinstance(part, MergedSeries):
+                    series |= {path: known[path] for path in part.paths}
+                    each = [known[path].schema.logical_type or known[path].data_type for path in part.paths]
+                    kinds |= zip(map(Path, part.paths), each, strict=True)
+                    kinds[part] = _common_kind(each)
+        return kinds, tuple(series.values())
+
+    def _typed(self, expression: Expression, kinds: dict[Expression, SqlType]) -> Expression:
+        """The expression with converted constants. Adds the types of its aggregates to `kinds`."""
+        if not isinstance(expression, Call):
+            return expression
+        call = expression
+        if any(isinstance(each, Call) for each in call.arguments):
+            if call.name in AGGREGATES and any(map(has_aggregate, call.arguments)):
+                raise ExpressionRefused("Aggregation results cannot be as input of the aggregation function.")
+            call = replace(call, arguments=tuple([self._typed(each, kinds) for each in call.arguments]))
+        if call.name in AGGREGATES:
+            kinds[call] = kind_of_aggregate(call, kinds, self.rules)
+        return with_typed_constants(call, kinds, self.rules) if call.name in COMPARING else call
+
+
+def _common_kind(kinds: Sequence[SqlType]) -> SqlType:
+    """The type of merged series. A function that only takes numbers must refuse them if any has another type."""
+    if len(set(kinds)) == 1 or not NUMBERS.issuperset(kinds):
+        return next((kind for kind in kinds if kind not in NUMBERS), kinds[0])
+    return DataType.INT64 if set(kinds) == {DataType.INT32, DataType.INT64} else DataType.DOUBLE
+
+
+def has_aggregate(expression: Expression | None) -> bool:
+    """True if the expression contains an aggregate function."""
+    return isinstance(expression, Call) and (
+        expression.name in AGGREGATES or any(map(has_aggregate, expression.arguments))
+    )
+
+
+def _has_raw_data(expression: Expression) -> bool:
+    """True if the expression contains a series or the time outside of aggregate functions."""
+    if isinstance(expression, Call):
+        return expression.name not in AGGREGATES and any(map(_has_raw_data, expression.arguments))
+    return not isinstance(expression, Constant) and expression != END_OF_GROUP
+
+
+def _aggregates(results: Sequence[Expression]) -> tuple[Call, ...]:
+    """The aggregate calls in some results. Raises 401 for series outside of such calls."""
+    if any(map(_has_raw_data, results)):
+        what = "result hybrid calculation" if all(map(has_aggregate, results)) else "hybrid query"
+        raise ExpressionRefused(f"Raw data and aggregation {what} is not supported.")
+    parts = [part for each in results for part in parts_of(each)]
+    found = tuple(dict.fromkeys(part for part in parts if isinstance(part, Call) and part.name in AGGREGATES))
+    if not any(isinstance(part, MergedSeries) for part in parts):
+        return found
+    for call in found:
+        merged = merged_in(call)
+        if len(merged) > 1 and prod(len(each.paths) for each in merged) > _MOST_COMBINATIONS:
+            raise ExpressionRefused(
+                f"{text_of(call)[:200]} combines more than {_MOST_COMBINATIONS} pairs of series: select fewer"
+            )
+    return found
+
+
+def _without_nulls(expression: Expression) -> Expression:
+    """Replace the parts of an expression that are null because a series is missing by constants."""
+    if not isinstance(expression, Call) or all(isinstance(each, Path) for each in expression.arguments):
+        return expression
+    name, arguments = expression.name, tuple([_without_nulls(each) for each in expression.arguments])
+    decisive = arguments[:1] if name.removeprefix("not ") in ("in", "between") else arguments
+    if NULL in decisive and name not in ("and", "or", "case"):
+        if name in ("is null", "is not null"):
+            return Constant(name == "is null", str(name == "is null").lower())
+        return NULL
+    return Call(name, arguments, expression.options, expression.written)
+
+
+def patterns_below(path: str, prefixes: Sequence[str]) -> list[str]:
+    """The patterns that a selected path stands for: the path below each path of FROM."""
+    return [path] if is_full(path) else [series_path(prefix, path) for prefix in prefixes]
+
+
+def is_full(path: str) -> bool:
+    """True if a path begins with `root`, so that FROM does not matter."""
+    return path.startswith(ROOT + ".")
+
+
+def check_matches(count: int) -> None:
+    """Refuse a statement whose paths match too many series."""
+    if count > MAX_MATCHES:
+        raise ExpressionRefused(
+            f"the statement's paths match series {count} times, at most {MAX_MATCHES} are allowed: select fewer at once"
+        )

@@ -1,0 +1,187 @@
+"""Scopes: the parts of a SELECT that are computed independently.
+
+A scope is the whole query, one device of ALIGN BY DEVICE, the series with the same tags of GROUP BY TAGS, or one column
+of DISABLE ALIGN. Clients repeat their statements, so scopes are cached, and with them all that follows from them.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan, StoredCall
+from iotdb_cluster.server.query.aggregate.select_last import LastSeries
+from iotdb_cluster.server.query.aggregate.weighted import WeightedCall
+from iotdb_cluster.server.query.functions.aggregates import STANDARD, must_be_exact
+from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.server.query.functions.scalars import SPARSE
+from iotdb_cluster.server.query.functions.sql_types import SqlType
+from iotdb_cluster.server.query.functions.weighted import WEIGHTED, formula_of
+from iotdb_cluster.server.query.operators.evaluate import Output
+from iotdb_cluster.server.query.plan.pushdown import push_down
+from iotdb_cluster.server.query.predicates import Predicate, tested_positions
+from iotdb_cluster.server.query.remote.condition_bytes import MAX_DEPTH
+from iotdb_cluster.server.query.scan.device_classes import DeviceClasses
+from iotdb_cluster.server.query.scan.series_runs import SeriesRun, runs_of
+from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
+from iotdb_cluster.sql.expressions import (
+    END_OF_GROUP,
+    Call,
+    Expression,
+    MergedSeries,
+    Path,
+    depth_of,
+    parts_of,
+    paths_in,
+)
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.types.frozen import value
+
+Kinds = Mapping[Expression, SqlType]
+
+_MAX_PUSHED_DEPTH = MAX_DEPTH - 20
+"""Other nodes refuse deeper conditions. Limits of time and tests for NaN add some levels."""
+
+
+@dataclass(frozen=True, eq=False)
+class Scope:
+    """A part of a query with its series and expressions. An output is None if the device lacks one of its series.
+
+    `labels` are constant cells in front of each row, such as the device. `control` is the expression whose values form
+    groups. `aggregates` are all aggregate calls in the outputs, HAVING and ORDER BY. `keys` are the expressions of
+    ORDER BY. The series of the outputs come first.
+    """
+
+    rules: Rules
+    labels: tuple[str, ...]
+    series: tuple[KnownSeries, ...]
+    kinds: Kinds
+    outputs: tuple[Expression | None, ...]
+    aggregates: tuple[Call, ...] = ()
+    where: Expression | None = None
+    control: Expression | None = None
+    having: Expression | None = None
+    keys: tuple[Expression | None, ...] = ()
+
+    @cached_property
+    def pushed(self) -> tuple[Predicate | None, Expression | None]:
+        """The part of WHERE that scans test. If that is not all, also the condition that rows must still fulfil."""
+        if self.where is None or needs_all_rows(self.where) or depth_of(self.where) > _MAX_PUSHED_DEPTH:
+            return None, self.where
+        columns = {series.path: (place, series.data_type) for place, series in enumerate(self.series)}
+        found, is_whole = push_down(self.where, columns, self.rules)
+        return found, None if is_whole else self.where
+
+    @cached_property
+    def layout(self) -> Layout:
+        """The meaning of the rows of the series."""
+        return Layout([Path(series.path) for series in self.series], self.kinds, self.rules.nan_is_greatest)
+
+    @cached_property
+    def result_layout(self) -> Layout:
+        """The meaning of the rows from which the outputs are computed."""
+        names: Sequence[Expression] = [*self.aggregates, END_OF_GROUP] if self.aggregates else self.layout.names
+        return Layout(names, self.kinds, self.rules.nan_is_greatest)
+
+    @cached_property
+    def projection(self) -> list[Output]:
+        """The sources of the labels, the outputs and the keys."""
+        places: dict[Expression | None, int] = {name: place for place, name in enumerate(self.result_layout.names)}
+        labels = [label.encode("utf-8", "surrogateescape") for label in self.labels]
+        return [*labels, *[places.get(each, each) for each in (*self.outputs, *self.keys)]]
+
+    @cached_property
+    def scanned(self) -> int | None:
+        """How many of the series make exactly the rows of the answer. None if some rows must be left out later."""
+        if self.pushed[1] is not None or self.is_sparse:
+            return None
+        if self.rules.keeps_empty_rows:
+            return len(self.series)
+        found = set(filter(None, self.outputs))
+        return len(found) if all(isinstance(each, Path) for each in found) and not self.keys else None
+
+    @cached_property
+    def is_sparse(self) -> bool:
+        """True if a function gives fewer rows than it reads."""
+        parts = [part for each in (*self.outputs, *self.keys) if each for part in parts_of(each)]
+        return any(isinstance(part, Call) and part.name in SPARSE for part in parts)
+
+    @cached_property
+    def needs_all_rows(self) -> bool:
+        """True if an output or a key has a function that needs other rows, such as the previous one."""
+        return needs_all_rows(*self.outputs, *self.keys, self.having)
+
+    @cached_property
+    def stored(self) -> AggregatePlan | None:
+        """The aggregates, if they can be computed where the points are stored, series by series."""
+        plan = self.standard_calls
+        pushed, residual = self.pushed
+        if plan is None or residual is not None:
+            return None
+        # A condition on values needs rows. One pass over them serves all series.
+        return None if len(plan.wanted) > 1 and tested_positions(pushed) else plan
+
+    @cached_property
+    def standard_calls(self) -> AggregatePlan | None:
+        """The aggregates, if all of them follow from partial aggregates of plain series."""
+        places = {series.path: place for place, series in enumerate(self.series)}
+        calls: list[StoredCall] = []
+        for call in self.aggregates:
+            argument = call.arguments[0]
+            if call.name not in STANDARD or not isinstance(argument, Path | MergedSeries):
+                return None
+            paths = argument.paths if isinstance(argument, MergedSeries) else (argument.path,)
+            positions = tuple([places[path] for path in paths])
+            if len({self.series[at].data_type for at in positions}) > 1 and call.name != Function.COUNT:
+                return None
+            function, data_type = Function(call.name), self.series[positions[0]].data_type
+            calls.append(StoredCall(function, positions, must_be_exact(function, data_type, self.rules)))
+        return AggregatePlan(self.series, calls) if calls else None
+
+    @cached_property
+    def weighted(self) -> Mapping[int, WeightedCall]:
+        """The time-weighted aggregates, by their position among all aggregates."""
+        calls = {place: call for place, call in enumerate(self.aggregates) if call.name in WEIGHTED}
+        known = {series.path: series for series in self.series} if calls else {}
+        return {
+            place: WeightedCall(known[paths_in(call)[0]], formula_of(call, self.kinds, self.rules))
+            for place, call in calls.items()
+        }
+
+    @cached_property
+    def unweighted(self) -> "Scope | None":
+        """The scope with only its other aggregates. None if it has none."""
+        others = tuple([call for call in self.aggregates if call.name not in WEIGHTED])
+        if len(others) == len(self.aggregates):
+            return self
+        return replace(self, aggregates=others) if others else None
+
+    @cached_property
+    def last_series(self) -> LastSeries:
+        """The series, arranged for SELECT LAST."""
+        return LastSeries.of(runs_of(self.series), self.rules)
+
+
+@value
+class BoundQuery:
+    """A query with its series. `columns` are the selected columns, which may repeat. Rows have each of `distinct` once.
+
+    The first columns hold the labels of the scopes. `times` is the part of WHERE that only limits the time: the scopes
+    have the rest.
+    """
+
+    query: Query
+    columns: tuple[OutputColumn, ...]
+    distinct: tuple[OutputColumn, ...]
+    scopes: tuple[Scope, ...]
+    times: Predicate | None = None
+    runs: Iterable[Sequence[SeriesRun]] | None = None
+    """For SELECT LAST of very many series: all of them, in batches that can be taken once. The scope has a sample."""
+    classes: DeviceClasses | None = None
+    """For aggregates of many devices: the scopes have only the samples of these classes."""
+
+    @property
+    def series(self) -> list[KnownSeries]:
+        """All series that the query reads, without repeats."""
+        return list({series.path: series for scope in self.scopes for series in scope.series}.values())

@@ -1,0 +1,188 @@
+"""Conditions over the columns of rows. Columns are given by position, constants have the type of their column.
+
+A condition contains no NOT. So removing values from a row never makes it true. That is
+why parts of it can be tested where the points are stored, and the points that fail can be left out.
+"""
+
+from collections.abc import Mapping, Sequence
+from functools import reduce
+from operator import and_, or_
+
+import numpy as np
+
+from iotdb_cluster.protocol.payloads.scalars import VALUE_CLASSES
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.storage.columns.filters import fulfilled, time_bounds
+from iotdb_cluster.storage.columns.frames import Mask, Points
+from iotdb_cluster.storage.columns.values import Value
+from iotdb_cluster.types import filters
+from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+
+MAX_PUSHED_DEPTH = 60
+"""Deeper filters are not pushed down, because other nodes accept a depth of 64."""
+
+
+@value
+class TimeTest:
+    """`time op constant`."""
+
+    test: Compare
+
+
+@value
+class ValueTest:
+    """The column at `position` has a value, and it fulfils `test`."""
+
+    position: int
+    data_type: DataType
+    test: Compare
+
+
+@value
+class Never:
+    """Never holds: the device does not have the compared series."""
+
+
+@value
+class AllOf:
+    """All terms hold."""
+
+    terms: tuple["Predicate", ...]
+
+
+@value
+class AnyOf:
+    """At least one term holds."""
+
+    terms: tuple["Predicate", ...]
+
+
+Predicate = TimeTest | ValueTest | Never | AllOf | AnyOf
+
+
+def time_test(op: CompareOp, time: int) -> TimeTest:
+    """The test of a comparison with `time`."""
+    return TimeTest(Compare(op, FilterKind.TIME, Scalar(ValueClass.LONG, time)))
+
+
+def value_test(position: int, data_type: DataType, op: CompareOp, constant: Value) -> ValueTest:
+    """The test of a comparison with the series at a position."""
+    return ValueTest(position, data_type, Compare(op, FilterKind.VALUE, Scalar(VALUE_CLASSES[data_type], constant)))
+
+
+def all_of(*terms: Predicate | None) -> Predicate | None:
+    """Join conditions with AND. None means no condition."""
+    known = [term for term in terms if term is not None]
+    return AllOf(tuple(known)) if len(known) > 1 else known[0] if known else None
+
+
+def holds(condition: Predicate, rows: Rows) -> Mask:
+    """True at the rows at which the condition holds."""
+    match condition:
+        case TimeTest(test):
+            # `fulfilled` needs a value type, but a test of the time ignores it.
+            return fulfilled(test, Points(rows.times, rows.times), DataType.INT64)
+        case ValueTest(position, data_type, test):
+            column = rows.columns[position]
+            found = fulfilled(test, Points(rows.times, column.values), data_type)
+            return found if column.valid is None else found & column.valid
+        case Never():
+            return np.zeros(len(rows), np.bool_)
+        case AllOf(terms) | AnyOf(terms):
+            return reduce(and_ if isinstance(condition, AllOf) else or_, (holds(term, rows) for term in terms))
+
+
+def tested_positions(condition: Predicate | None) -> set[int]:
+    """The columns whose values are tested."""
+    match condition:
+        case ValueTest(position):
+            return {position}
+        case AllOf(terms) | AnyOf(terms):
+            return {position for term in terms for position in tested_positions(term)}
+    return set()
+
+
+class PointFilters:
+    """Derives from a condition a filter for the points of each column.
+
+    If the condition is true at a row, each of its points passes the filter of its column. So points that fail can be
+    skipped while a series is read. No other row becomes true by that.
+    """
+
+    def __init__(self, condition: Predicate | None) -> None:
+        self._condition = condition
+        self._filters = {} if condition is None else _filters(condition)
+
+    def of(self, position: int) -> Filter | None:
+        """The filter of the column at `position`. None if every point may be needed."""
+        found = self._filters.get(position) or self._filters.get(None)
+        return found if found is None or _depth(found) <= MAX_PUSHED_DEPTH else _within(*time_bounds(found))
+
+    def are_enough(self, columns: int) -> bool:
+        """True if the filters of so many columns test the whole condition, so that no row needs another test."""
+        if columns > 1 and tested_positions(self._condition):
+            return False
+        return all(_depth(each) <= MAX_PUSHED_DEPTH for each in self._filters.values())
+
+
+def with_positions(condition: Predicate | None, positions: Sequence[int]) -> Predicate | None:
+    """The part of a condition that needs only the columns at `positions`, for rows that have them in this order."""
+    return condition and _renumbered(condition, {position: place for place, position in enumerate(positions)})
+
+
+def _renumbered(condition: Predicate, places: Mapping[int, int]) -> Predicate | None:
+    match condition:
+        case ValueTest(position, data_type, test):
+            return ValueTest(places[position], data_type, test) if position in places else None
+        case AllOf(terms) | AnyOf(terms):
+            known = tuple([found for term in terms if (found := _renumbered(term, places)) is not None])
+            is_necessary = len(known) == len(terms) or (known and isinstance(condition, AllOf))
+            return type(condition)(known) if is_necessary else None
+    return condition
+
+
+def time_range(first: int, last: int, condition: Predicate | None = None) -> Predicate:
+    """The condition of the times from `first` to `last` at which `condition` holds, too."""
+    bounds = (time_test(CompareOp.GTEQ, first), time_test(CompareOp.LTEQ, last))
+    return AllOf(bounds if condition is None else (*bounds, condition))
+
+
+def _within(first: int, last: int) -> Filter:
+    return filters.And(time_test(CompareOp.GTEQ, first).test, time_test(CompareOp.LTEQ, last).test)
+
+
+def _filters(condition: Predicate) -> dict[int | None, Filter]:
+    """The filters of the tested columns by position. The key None stands for all other columns."""
+    match condition:
+        case TimeTest(test):
+            return {None: test}
+        case ValueTest(position, _, test):
+            return {position: test}
+        case Never():
+            return {None: _within(GREATEST_TIME, LEAST_TIME)}
+    terms = [_filters(term) for term in condition.terms]
+    for_others = [term for term in terms if None in term]
+    parts: dict[int | None, list[Filter]] = {}
+    for term in terms:
+        for key, found in term.items():
+            parts.setdefault(key, []).append(found)
+    for key, own in parts.items():
+        own += [term[None] for term in for_others if key not in term]
+    if isinstance(condition, AllOf):
+        return {key: _balanced(filters.And, own) for key, own in parts.items()}
+    return {key: _balanced(filters.Or, own) for key, own in parts.items() if len(own) == len(terms)}
+
+
+def _balanced(join: type[filters.And] | type[filters.Or], parts: Sequence[Filter]) -> Filter:
+    """Join parts in a balanced binary tree. Functions that process filters are recursive, so depth matters."""
+    if len(parts) == 1:
+        return parts[0]
+    middle = len(parts) // 2
+    return join(_balanced(join, parts[:middle]), _balanced(join, parts[middle:]))
+
+
+def _depth(filter: Filter) -> int:
+    return 1 + max(_depth(filter.left), _depth(filter.right)) if isinstance(filter, filters.And | filters.Or) else 1

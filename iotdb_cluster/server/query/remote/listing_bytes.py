@@ -1,0 +1,89 @@
+"""Listings of the schema and their rows, as they are sent to other nodes. Since format 4."""
+
+from collections.abc import Iterable, Sequence
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i32, i64, read_all, text
+from iotdb_cluster.protocol.payloads.schemas import encode_schema, encode_schemas, read_schema, read_schemas
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
+from iotdb_cluster.storage.timeseries.schema.tree import measurement_of
+from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
+
+_NONE = -1
+_ONE_SERIES = -1
+_RUN = -2
+_GREATEST_NUMBER = 1 << 62
+
+
+def encode_listing(listing: Listing) -> bytes:
+    """`str pattern | 5 x i64`: matches below, kind, in creation order, summed level, limit. -1 is none.
+
+    Since format 5, a byte 1 may follow. It asks for runs.
+    """
+    numbers = listing.matches_below, listing.kind, listing.in_creation_order, listing.summed_level, listing.limit
+    fields = b"".join(i64(_NONE if number is None else min(number, _GREATEST_NUMBER)) for number in numbers)
+    return text(listing.pattern) + fields + (b"\x01" if listing.in_runs else b"")
+
+
+def decode_listing(data: bytes) -> Listing:
+    def read(reader: PayloadReader) -> Listing:
+        pattern, (below, kind, in_order, level, limit) = reader.text(), reader.i64s(5)
+        return Listing(
+            pattern,
+            matches_below=bool(below),
+            kind=reader.ordinal(Kind, kind),
+            in_creation_order=bool(in_order),
+            summed_level=None if level < 0 else level,
+            limit=None if limit < 0 else limit,
+            in_runs=reader.left > 0 and reader.boolean(),
+        )
+
+    return read_all(read, "listing", data)
+
+
+def encode_rows(rows: Iterable[Listed]) -> bytes:
+    """`i32 count`, then for each row `i32 kind | str path | i64 matches`, or `i32 -1 | schema`, or a run.
+
+    A run is `i32 -2 | str device | i32 number`. Numbers count from 0, and the first use of each is followed by the
+    measurements, as schemas whose paths are only names.
+    """
+    numbers: dict[int, int] = {}
+
+    def encode(row: Listed) -> bytes:
+        if row.schema:
+            return i32(_ONE_SERIES) + encode_schema(row.schema)
+        if not row.run:
+            return i32(row.kind) + text(row.path) + i64(row.matches)
+        is_new = id(row.run) not in numbers
+        head = i32(_RUN) + text(row.path) + i32(numbers.setdefault(id(row.run), len(numbers)))
+        return head + encode_schemas([_schema_of(each) for each in row.run]) if is_new else head
+
+    # The list keeps all runs alive, so no two of them have the same id.
+    return each(list(rows), encode)
+
+
+def _schema_of(each: Measurement) -> TimeseriesSchema:
+    return TimeseriesSchema(each.name, each.data_type, each.encoding, each.compression, each.props)
+
+
+def decode_rows(data: bytes) -> Sequence[Listed]:
+    runs: list[tuple[Measurement, ...]] = []
+
+    def read_run(reader: PayloadReader) -> Listed:
+        device, number = reader.text(), reader.i32()
+        if number == len(runs):
+            runs.append(tuple(map(measurement_of, read_schemas(reader))))
+        if not 0 <= number < len(runs) or not runs[number]:
+            raise MalformedInput(f"{reader.what}: the run {number} of {device[:60]} is unknown or empty")
+        return Listed(0, device, Kind.SERIES, len(runs[number]), None, runs[number])
+
+    def read(reader: PayloadReader) -> Listed:
+        kind = reader.i32()
+        if kind == _RUN:
+            return read_run(reader)
+        if kind == _ONE_SERIES:
+            schema = read_schema(reader)
+            return Listed(0, schema.path, Kind.SERIES, 1, schema)
+        return Listed(0, reader.text(), reader.ordinal(Kind, kind), reader.i64())
+
+    return read_all(lambda reader: reader.each(lambda: read(reader), 16), "rows of a listing", data)

@@ -1,0 +1,113 @@
+"""Encodes rows as clients read them (docs/internals/wire/client-2020.md, "Result bytes").
+
+Nodes use the same form among each other.
+"""
+
+from dataclasses import dataclass
+from operator import attrgetter
+
+import numpy as np
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.server.query.rows import DataTypes, Rows, scattered
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.values import PACKED, PACKED_TIME, Values, native, unpacked_column
+from iotdb_cluster.types.bits import every_bit
+from iotdb_cluster.types.schema import DataType
+
+LENGTH_BYTES = 4
+BITMAP_AND_TIME_BYTES = 9
+_MANY_COLUMNS = 8
+_SHORT_ROWS = 1_000
+_ITEM_BYTES = attrgetter("itemsize")
+
+
+@dataclass(frozen=True, slots=True)
+class PackedRows:
+    """The three buffers of a `TSQueryDataSet`. The lists have an item for each column, even without rows."""
+
+    time: bytes
+    values: tuple[bytes, ...]
+    bitmaps: tuple[bytes, ...]
+
+
+def packed_rows(rows: Rows, data_types: DataTypes) -> PackedRows:
+    """Pack rows: big-endian times, and for each column its values without nulls and a bitmap of the rows with one."""
+    count = len(rows)
+    every = every_bit(count)
+    if _is_matrix(rows, data_types):
+        data = packed_values(np.concatenate([column.values for column in rows.columns]), data_types[0])
+        size = len(data) // len(data_types)
+        parts = tuple([data[at : at + size] for at in range(0, len(data), size)])
+        return PackedRows(rows.times.astype(PACKED_TIME).tobytes(), parts, (every,) * len(parts))
+    values: list[bytes] = []
+    bitmaps: list[bytes] = []
+    for column, data_type in zip(rows.columns, data_types, strict=True):
+        present = column.values if column.valid is None else column.values[column.valid]
+        values.append(packed_values(present, data_type))
+        bitmaps.append(every if column.valid is None else np.packbits(column.valid).tobytes())
+    return PackedRows(rows.times.astype(PACKED_TIME).tobytes(), tuple(values), tuple(bitmaps))
+
+
+def _is_matrix(rows: Rows, data_types: DataTypes) -> bool:
+    """True for many short columns of numbers that have one type and no gaps. One conversion is enough for all."""
+    return (
+        len(rows.columns) == len(data_types) >= _MANY_COLUMNS
+        and 0 < len(rows) <= _SHORT_ROWS
+        and len(set(data_types)) == 1
+        and data_types[0] is not DataType.TEXT
+        and not [column for column in rows.columns if column.valid is not None]
+    )
+
+
+def unpacked_rows(packed: PackedRows, data_types: DataTypes) -> Rows:
+    """Unpack rows. Raises `MalformedInput` if times do not ascend or columns have another length."""
+    times = native(unpacked_column(packed.time, DataType.INT64, len(packed.time) // 8, "times"), DataType.INT64)
+    if (times[1:] <= times[:-1]).any():
+        raise MalformedInput("rows: times that do not ascend")
+    if not len(data_types) == len(packed.values) == len(packed.bitmaps):
+        raise MalformedInput(f"rows: {len(packed.values)} columns and {len(packed.bitmaps)} bitmaps")
+    count = len(times)
+    every = every_bit(count)
+    columns: list[Column] = []
+    for data_type, values, bitmap in zip(data_types, packed.values, packed.bitmaps, strict=True):
+        if bitmap == every:
+            columns.append(Column(native(unpacked_column(values, data_type, count, "rows"), data_type)))
+            continue
+        if len(bitmap) != len(every):
+            raise MalformedInput(f"rows: a bitmap of {len(bitmap)} bytes for {count} rows")
+        valid = np.unpackbits(np.frombuffer(bitmap, np.uint8), count=count).astype(np.bool_)
+        present = unpacked_column(values, data_type, int(np.count_nonzero(valid)), "rows")
+        columns.append(scattered(Column(native(present, data_type)), valid, count, data_type))
+    return Rows(times, tuple(columns))
+
+
+def packed_column(rows: Rows, data_type: DataType) -> tuple[bytes, bytes]:
+    """Pack times and values of rows with one column, for a result with DISABLE ALIGN."""
+    points = rows.columns[0].present(rows.times)
+    return points.times.astype(PACKED_TIME).tobytes(), packed_values(points.values, data_type)
+
+
+def rows_that_fit(rows: Rows, max_bytes: int) -> tuple[int, int]:
+    """The number of rows that fit into `max_bytes` when packed, and their approximate size."""
+    arrays = [column.values for column in rows.columns]
+    texts = [values for values in arrays if values.dtype.hasobject]
+    width = (
+        BITMAP_AND_TIME_BYTES + sum(map(_ITEM_BYTES, arrays)) + sum([LENGTH_BYTES - each.itemsize for each in texts])
+    )
+    if not texts:
+        fitting = max(0, min(len(rows), max_bytes // width))
+        return fitting, fitting * width
+    sizes = np.full(len(rows), width, np.int64)
+    for values in texts:
+        sizes += np.fromiter(map(len, values), np.int64, len(values))
+    ends = np.cumsum(sizes)
+    fitting = int(np.searchsorted(ends, max_bytes, "right"))
+    return fitting, int(ends[fitting - 1]) if fitting else 0
+
+
+def packed_values(values: Values, data_type: DataType) -> bytes:
+    """Pack values without separators, big-endian. Each TEXT has its length in front."""
+    if data_type is DataType.TEXT:
+        return b"".join([len(value).to_bytes(4, "big") + value for value in values])
+    return values.astype(PACKED[data_type]).tobytes()

@@ -1,0 +1,129 @@
+"""Batches of rows: times, and a column for each series."""
+
+from collections.abc import Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import Column, Mask, merged_times
+from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, blank
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.schema import DataType
+
+DataTypes = tuple[DataType, ...]
+
+TEXT_BYTES = 50
+"""Memory of a TEXT value beyond its bytes: the Python object and the reference to it."""
+
+
+@value
+class Rows:
+    """Times, and columns of the same length. A row may have no value in any column.
+
+    Times ascend and are unique, except in the answers of GROUP BY DEVICE and SHOW.
+    """
+
+    times: Times
+    columns: tuple[Column, ...]
+
+    def __len__(self) -> int:
+        return len(self.times)
+
+    @property
+    def size_bytes(self) -> int:
+        """The approximate size in memory."""
+        return self.times.nbytes + sum(map(_size_of, self.columns))
+
+    def slice(self, low: int, high: int) -> "Rows":
+        """Rows `low` to `high`, without copying."""
+        if low == 0 and high >= len(self.times):
+            return self
+        return Rows(self.times[low:high], tuple([column.slice(low, high) for column in self.columns]))
+
+    def where(self, keep: Mask) -> "Rows":
+        """The rows at which `keep` is true."""
+        if keep.all():
+            return self
+        return Rows(self.times[keep], tuple([column.where(keep) for column in self.columns]))
+
+    def take(self, places: NDArray[np.intp]) -> "Rows":
+        """The rows at these positions, in this order."""
+        return Rows(self.times[places], tuple([column.where(places) for column in self.columns]))
+
+    def select(self, positions: Sequence[int]) -> "Rows":
+        """Some of the columns, in this order."""
+        return Rows(self.times, tuple([self.columns[position] for position in positions]))
+
+    def has_value(self) -> Mask:
+        """True at the rows that have a value in at least one column."""
+        if any(column.valid is None for column in self.columns):
+            return np.ones(len(self.times), np.bool_)
+        masks = [column.valid for column in self.columns if column.valid is not None]
+        return np.logical_or.reduce(masks) if masks else np.zeros(len(self.times), np.bool_)
+
+
+def empty_rows(data_types: Sequence[DataType]) -> Rows:
+    """A batch without rows, with columns of these types."""
+    return Rows(_NO_TIMES, tuple(map(_EMPTY.__getitem__, data_types)))
+
+
+_NO_TIMES = np.empty(0, TIME)
+_EMPTY = {data_type: Column(np.empty(0, NATIVE[data_type])) for data_type in DataType}
+"""Callers may share them, because an empty array cannot be changed."""
+
+
+def empty_column(count: int, data_type: DataType) -> Column:
+    """A column of `count` rows without a value."""
+    return Column(blank(count, data_type), np.zeros(count, np.bool_))
+
+
+def scattered(column: Column, places: NDArray[np.intp] | Mask, count: int, data_type: DataType) -> Column:
+    """A column of `count` rows that has the cells of another one at some places, and no value elsewhere."""
+    values, valid = blank(count, data_type), np.zeros(count, np.bool_)
+    values[places], valid[places] = column.values, True if column.valid is None else column.valid
+    return Column(values, valid)
+
+
+def concat_rows(parts: Sequence[Rows], data_types: Sequence[DataType]) -> Rows:
+    """Concatenate batches."""
+    filled = [part for part in parts if len(part)]
+    if len(filled) == 1:
+        return filled[0]
+    if not filled:
+        return empty_rows(data_types)
+    columns = map(concat_columns, zip(*[part.columns for part in filled], strict=True))
+    return Rows(np.concatenate([part.times for part in filled]), tuple(columns))
+
+
+def concat_columns(pieces: Sequence[Column]) -> Column:
+    """Concatenate the pieces of a column."""
+    if len(pieces) == 1:
+        return pieces[0]
+    values = np.concatenate([piece.values for piece in pieces])
+    if all(piece.valid is None for piece in pieces):
+        return Column(values)
+    masks = [np.ones(len(piece.values), np.bool_) if piece.valid is None else piece.valid for piece in pieces]
+    return Column(values, np.concatenate(masks))
+
+
+def join_by_time(parts: Sequence[Rows], data_types: Sequence[DataTypes]) -> Rows:
+    """Full outer join on time: one row for each time of any part. Columns of parts without this time have no value."""
+    first = parts[0].times
+    if all(part.times is first or np.array_equal(part.times, first) for part in parts[1:]):
+        return Rows(first, tuple([column for part in parts for column in part.columns]))
+    times = merged_times([part.times for part in parts])
+    columns: list[Column] = []
+    for part, types in zip(parts, data_types, strict=True):
+        if len(part) == len(times):
+            columns.extend(part.columns)
+            continue
+        at = np.searchsorted(times, part.times)
+        columns += [scattered(column, at, len(times), kind) for column, kind in zip(part.columns, types, strict=True)]
+    return Rows(times, tuple(columns))
+
+
+def _size_of(column: Column) -> int:
+    size = column.values.nbytes + (0 if column.valid is None else column.valid.nbytes)
+    if column.values.dtype == object:
+        size += sum(map(len, column.values)) + TEXT_BYTES * len(column.values)
+    return size

@@ -1,0 +1,241 @@
+"""Answers a scan of devices that has an aggregation (docs/internals/reads.md, "Aggregates of a scan")."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial, reduce
+from operator import or_
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.windows import Grid, Windows
+from iotdb_cluster.server.query.scan.group_tables import Bins, FilledBins, GroupTable
+from iotdb_cluster.server.query.scan.part_aggregator import PartAggregator, RunTable
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, between
+from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
+from iotdb_cluster.storage.timeseries.read.page_reader import (
+    PageLimits,
+    PageReader,
+    TextsTooLong,
+    empty_page,
+    fitting_page,
+    text_bytes_of,
+)
+from iotdb_cluster.storage.timeseries.read.scan_columns import cells_of
+from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
+from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+READ_PER_PAGE_CELL = 256
+"""A page ends with the device at which it has read so many times its own limit of cells. That takes some seconds."""
+
+_MOST_WINDOWS = 1 << 48
+"""With more, the number of a bin could overflow."""
+
+_EMPTY_BINS_PER_ROW = 4
+"""With more bins than this for each row, it is faster to find the filled ones first."""
+
+_OF_NEWEST = frozenset({PartialFunction.MAX_TIME, PartialFunction.LAST})
+_OF_OLDEST = frozenset({PartialFunction.MIN_TIME, PartialFunction.FIRST})
+
+
+def aggregate_page(scanner: DeviceScanner, aggregation: Aggregation, limits: PageLimits) -> DevicePage:
+    """The partial aggregates of the first devices of a scan."""
+    names = frozenset(each.series[0] for each in aggregation.partials if each.series is not None)
+    scan = replace(scanner.scan, measurements=names)
+    with replace(scanner, scan=scan).opened() as pages:
+        if pages is None:
+            return empty_page(len(scan.devices))
+        return fitting_page(_PageAggregator(scan, aggregation, pages).page, limits)
+
+
+class _Extent(NamedTuple):
+    """What one page covers: the first devices of the request, in some windows."""
+
+    device_count: int
+    grid: Grid
+    resume: int | None = None
+
+
+class _PageAggregator:
+    def __init__(self, scan: DeviceScan, aggregation: Aggregation, pages: PageReader) -> None:
+        self._scan = scan
+        self._aggregation = aggregation
+        self._pages = pages
+        self._reader = pages.reader
+        self._filter = pages.columns.filter
+        is_first = np.diff(np.array(aggregation.groups), prepend=-1) != 0
+        self._group_starts = np.flatnonzero(is_first)
+        """The position in the request of the first device of each group."""
+        self._group_of: Positions = (is_first.cumsum() - 1)[pages.in_request]
+        """For each device of the reader. The groups are numbered without gaps."""
+        readable = {ROW, *pages.columns.row_rule.keys}
+        self._partials = [each for each in aggregation.partials if (each.series or ROW) in readable]
+        self._functions: dict[ColumnKey, set[PartialFunction]] = {ROW: set()}
+        for each in self._partials:
+            self._functions.setdefault(each.series or ROW, set()).add(each.function)
+        self._row_cells = 1 + sum(cells_of(each.column[1]) for each in self._partials)
+        self._read_columns = len({*self._functions, *pages.columns.tested}) - 1
+
+    def page(self, limits: PageLimits) -> DevicePage:
+        most_bins = max(1, limits.cells // self._row_cells)
+        functions = set[PartialFunction]().union(*self._functions.values())
+        is_one_page = not self._aggregation.width and len(self._group_starts) <= most_bins
+        if is_one_page and (functions <= _OF_NEWEST or functions <= _OF_OLDEST):
+            page = self._page_of_edge(limits, newest_first=functions <= _OF_NEWEST)
+        else:
+            page = self._page_of_all(limits, most_bins)
+        text_bytes = sum(text_bytes_of(column.values) for column in page.columns.values())
+        if len(page.times) > 1 and text_bytes > limits.text_bytes:
+            raise TextsTooLong(len(page.times) * self._row_cells)
+        return page
+
+    def _parts(self, first: int, last: int, places: Positions | None = None) -> Positions:
+        parts = self._reader.parts(first, last, places=places)
+        return parts if self._filter is None else self._filter.candidates(self._reader, parts)
+
+    def _page_of_all(self, limits: PageLimits, most_bins: int) -> DevicePage:
+        parts = self._parts(self._scan.first, self._scan.last)
+        if not len(parts):
+            return empty_page(len(self._scan.devices))
+        parts, extent = self._first_extent(parts, most_bins, READ_PER_PAGE_CELL * limits.cells)
+        fill = partial(self._fill, parts, extent.grid, limits)
+        bins = Bins(self._group_of, int(self._group_starts.searchsorted(extent.device_count)), extent.grid.count)
+        if len(bins) > min(most_bins, _EMPTY_BINS_PER_ROW * int((parts[:, END] - parts[:, BEGIN]).sum())):
+            filled = FilledBins(bins)
+            fill([filled])
+            bins = replace(bins, filled=filled.numbers())
+        tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
+        fill([*tables.values()])
+        if rounded := [key for key, table in tables.items() if table.may_have_rounded]:
+            tables |= {key: GroupTable(key, self._functions[key], bins, splits_integers=True) for key in rounded}
+            fill([tables[key] for key in rounded])
+        return self._page_of(tables, bins, extent)
+
+    def _page_of_edge(self, limits: PageLimits, *, newest_first: bool) -> DevicePage:
+        """Read from one end of the times on, until each group has a point of each column that its devices have."""
+        columns = self._pages.columns
+        kind_of = columns.kind_of[self._pages.in_request]
+        kinds = [{ROW, *keys} for keys in columns.chosen]
+        is_in_kind = {key: np.array([key in kind for kind in kinds]) for key in self._functions}
+        bins = Bins(self._group_of, len(self._group_starts), 1)
+        tables = {key: GroupTable(key, functions, bins) for key, functions in self._functions.items()}
+        for span in self._reader.spans(self._scan.first, self._scan.last, newest_first=newest_first):
+            lacking = {
+                key: is_in_kind[key][kind_of] & (each.count == 0)[self._group_of] for key, each in tables.items()
+            }
+            unfinished = [tables[key] for key, is_lacking in lacking.items() if is_lacking.any()]
+            if not unfinished:
+                break
+            places = np.flatnonzero(reduce(or_, lacking.values()))
+            self._fill(self._parts(*span, places), Grid(1), limits, unfinished)
+        return self._page_of(tables, bins, _Extent(len(self._scan.devices), Grid(1)))
+
+    # ---- what fits into a page
+
+    def _first_extent(self, parts: Positions, most_bins: int, most_read: int) -> tuple[Positions, _Extent]:
+        """Whole groups, as many as fit. If not even the first one does, its first windows."""
+        devices = self._pages.in_request[parts[:, DEVICE]]
+        rows = np.bincount(devices, parts[:, END] - parts[:, BEGIN], len(self._scan.devices))
+        device_count = min(len(rows), 1 + int((rows.cumsum() * self._read_columns).searchsorted(most_read)))
+        bins_so_far = self._most_bins_of_groups(parts, rows).cumsum()
+        group_count = int(bins_so_far.searchsorted(most_bins, "right"))
+        most_windows = _MOST_WINDOWS
+        if not group_count or not bins_so_far[group_count - 1]:
+            group_count += 1
+            most_windows = most_bins
+        if group_count < len(self._group_starts):
+            device_count = min(device_count, int(self._group_starts[group_count]))
+        if device_count < len(rows):
+            parts = parts[devices < device_count]
+        if not self._aggregation.width:
+            return parts, _Extent(device_count, Grid(1))
+        grid, last = self._first_windows(parts, most_windows)
+        if last >= int(parts[:, LAST].max()):
+            return parts, _Extent(device_count, grid)
+        resume = self._first_time(between(parts, last + 1, GREATEST_TIME))
+        return between(parts, LEAST_TIME, last), _Extent(device_count, grid, resume)
+
+    def _most_bins_of_groups(self, parts: Positions, rows_of_devices: Values) -> Values:
+        """For each group, a limit for its bins with rows. As floats, because the windows may exceed 64 bits."""
+        rows: Values = np.add.reduceat(rows_of_devices, self._group_starts)
+        width = self._aggregation.width
+        if not width:
+            return np.minimum(rows, 1)
+        groups = self._group_of[parts[:, DEVICE]]
+        first = np.full(len(rows), GREATEST_TIME)
+        last = np.full(len(rows), LEAST_TIME)
+        np.minimum.at(first, groups, parts[:, FIRST])
+        np.maximum.at(last, groups, parts[:, LAST])
+        # The difference of two i64 may overflow. Read as u64, the result is correct.
+        windows = (last - first).view(np.uint64) // np.uint64(width) + 2.0
+        return np.where(windows < rows, windows, rows)
+
+    def _first_windows(self, parts: Positions, most_windows: int) -> tuple[Grid, int]:
+        """The windows from the first time of some parts on, and the last time that they cover."""
+        width = self._aggregation.width
+        first = int(parts[:, FIRST].min())
+        start = first - (first - self._aggregation.origin) % width
+        if start < LEAST_TIME:
+            # No grid can begin there, so this window gets a page of its own.
+            return Grid(1), start + width - 1
+        count = min(most_windows, (int(parts[:, LAST].max()) - start) // width + 1)
+        last = min(GREATEST_TIME, start + count * width - 1)
+        return Grid(count, Windows(start, last, width, width)), last
+
+    def _first_time(self, parts: Positions) -> int | None:
+        """The time of the first stored row, so that the next page skips a gap at once."""
+        parts = self._reader.with_exact_rows(parts, self._pages.check)
+        is_whole = parts[:, WHOLE] == 1
+        times = [parts[is_whole, FIRST]]
+        times += [
+            each.source.times(each.number)[each.parts[:, BEGIN]] for each in self._reader.chunks(parts[~is_whole])
+        ]
+        return int(np.concatenate(times).min()) if len(parts) else None
+
+    # ---- reading
+
+    def _fill(self, parts: Positions, grid: Grid, limits: PageLimits, tables: Sequence[RunTable]) -> None:
+        reader, check = self._reader, self._pages.check
+        # Each point counts in one source only. But a condition and a count of rows need the cells of a row together.
+        needs_whole_rows = self._filter is not None or PartialFunction.COUNT in self._functions[ROW]
+        if needs_whole_rows and (is_shared := reader.may_share_rows(parts)).any():
+            for page in self._pages.pages(parts[is_shared], limits):
+                merged = reader.over(self._rows_of(page))
+                merged_parts = merged.parts(LEAST_TIME, GREATEST_TIME)
+                PartAggregator(merged, merged_parts, self._read_columns, check).fill(tables, grid)
+            parts = parts[~is_shared]
+        row_rule = self._pages.columns.row_rule
+        PartAggregator(reader, parts, self._read_columns, check, row_rule, self._filter).fill(tables, grid)
+
+    def _rows_of(self, page: DevicePage) -> DeviceRows:
+        """The rows of a page with its devices sorted, as a reader needs them."""
+        devices = self._pages.in_request
+        devices = devices[devices < len(page.counts)]
+        devices = devices[page.counts[devices] > 0]
+        counts = page.counts[devices].astype(np.int64)
+        rows = ranges(page.counts.cumsum()[devices] - counts, counts)
+        names = tuple(map(self._scan.devices.__getitem__, devices.tolist()))
+        columns = {key: column.where(rows) for key, column in page.columns.items()}
+        return DeviceRows(names, counts.cumsum(dtype=ENDS), page.times[rows], columns)
+
+    def _page_of(self, tables: dict[ColumnKey, GroupTable], bins: Bins, extent: _Extent) -> DevicePage:
+        """The first device of each group gets its rows."""
+        (places,) = tables[ROW].count.nonzero()
+        groups, numbers = bins.groups_and_windows(places)
+        counts = np.bincount(self._group_starts[groups], minlength=extent.device_count).astype(ENDS)
+        windows = extent.grid.windows
+        if windows is not None:
+            times = np.maximum(windows.start + numbers * windows.step, self._scan.first)
+        elif self._aggregation.width:
+            times = np.full(len(places), self._scan.first)
+        else:
+            # The ends of the range may be open, and no calendar has such times.
+            times = np.full(len(places), min(max(0, self._scan.first), self._scan.last))
+        columns = {each.column: tables[each.series or ROW].column(each.function, places) for each in self._partials}
+        return DevicePage(counts, times, columns, extent.resume)

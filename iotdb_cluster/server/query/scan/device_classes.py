@@ -1,0 +1,168 @@
+"""Finds the devices that a statement treats alike (docs/internals/reads.md, "Classes of devices")."""
+
+from collections.abc import Hashable, Mapping, Sequence
+from functools import cached_property
+from itertools import chain, repeat
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.server.query.scan.device_kinds import local_schema_stamp
+from iotdb_cluster.server.query.scan.device_matches import DeviceMatches, find_matches
+from iotdb_cluster.server.query.scan.devices import ReadGrants
+from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import Values, object_array
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.paths import nodes_of, path_above
+
+_CACHED_ENTRIES = 1 << 20
+"""Devices times patterns. Each takes about 20 bytes, because the names belong to the schema."""
+_CACHED_STATEMENTS = 64
+_ENTRIES_PER_MEASUREMENT = 10
+
+
+class ClassCriteria(NamedTuple):
+    """All of a statement on which its classes depend."""
+
+    patterns: tuple[str, ...]
+    """Those of the selected items come first, in the order of FROM."""
+    rules: Rules
+    levels: tuple[int, ...] = ()
+    tags: tuple[str, ...] = ()
+    is_descending: bool = False
+    """ORDER BY DEVICE DESC, which also changes the order of the columns."""
+    grants: frozenset[str] | None = None
+    """The paths at and below which the user may read. None stands for all."""
+    ignores_series: bool = False
+    """SHOW DEVICES treats devices alike, whatever series they have."""
+
+
+class DeviceClasses:
+    """The devices of a class have the same matching series, grants, and values at the merged levels or tags.
+
+    So a statement that is bound to one *sample* of each class has the columns and the refusals that it would have with
+    all devices. Queries in several threads may share this object.
+    """
+
+    def __init__(self, criteria: ClassCriteria, matches: Mapping[str, DeviceMatches], tag_keys: TagKeys) -> None:
+        rules = criteria.rules
+        devices = list(dict.fromkeys(chain.from_iterable(each.devices for each in matches.values())))
+        if not rules.in_creation_order:
+            devices.sort(reverse=criteria.is_descending)
+        self.devices: Sequence[str] = tuple(devices)
+        """In the order of ALIGN BY DEVICE."""
+        self.series_count = sum(each.series_count for each in matches.values())
+        self.identity = object()
+        """A key for caches that must not keep all this alive."""
+        self._rules = rules
+        readable = [] if criteria.grants is None else list(map(ReadGrants(criteria.grants).of_device, devices))
+        self.is_all_readable = readable.count(None) == len(readable)
+        traits = [*_traits_of_paths(devices, criteria, tag_keys), readable]
+        is_merged = bool(criteria.levels or criteria.tags)
+        if not rules.in_creation_order:
+            # Merged columns come in the order of their first series. That is all the same if the devices are.
+            orders_devices = is_merged and bool(_numbered([*traits, *_kinds(matches, devices)], len(devices)).any())
+            matches = {name: each.in_tree_order(orders_devices=orders_devices) for name, each in matches.items()}
+        self.matches = matches
+        kinds = [] if criteria.ignores_series else _kinds(matches, devices)
+        self.class_of = _numbered([*traits, *kinds], len(devices))
+        """For each device, the position of its sample in `samples`."""
+        self.samples = [devices[at] for at in np.unique(self.class_of, return_index=True)[1].tolist()]
+        are_all_alike = len(self.samples) == 1 and all(len(each.runs) <= 1 for each in matches.values())
+        are_samples_first = are_all_alike or all(each.devices == devices for each in matches.values())
+        if (is_merged or rules.in_creation_order) and not (are_samples_first or criteria.ignores_series):
+            self._add_first_matches()
+
+    def _add_first_matches(self) -> None:
+        """Make a sample of each device at which a pattern meets a run of a class first. These order the columns."""
+        positions = dict(zip(self.devices, range(len(self.devices)), strict=True))
+        firsts: set[str] = set()
+        for each in self.matches.values():
+            classes = self.class_of[np.fromiter(map(positions.__getitem__, each.devices), np.int64, len(each.devices))]
+            _, entries = np.unique(classes * len(each.runs) + np.array(each.run_of, np.int64), return_index=True)
+            firsts.update(map(each.devices.__getitem__, entries.tolist()))
+        for device in sorted(firsts.difference(self.samples)):
+            self.class_of[positions[device]] = len(self.samples)
+            self.samples.append(device)
+
+    @cached_property
+    def labels(self) -> Values:
+        """The devices as the column `Device` has them."""
+        return object_array([self._rules.path_text(each).encode("utf-8", "surrogateescape") for each in self.devices])
+
+    @cached_property
+    def members(self) -> Mapping[str, Sequence[str]]:
+        """The devices of each class, by its sample."""
+        if len(self.samples) == 1:
+            return {self.samples[0]: self.devices}
+        members: list[list[str]] = [[] for _ in self.samples]
+        for device, number in zip(self.devices, self.class_of.tolist(), strict=True):
+            members[number].append(device)
+        return dict(zip(self.samples, members, strict=True))
+
+
+def _kinds(matches: Mapping[str, DeviceMatches], devices: Sequence[str]) -> list[Sequence[Hashable]]:
+    """For each pattern that tells devices apart, the kind of each device."""
+    differing = [each for each in matches.values() if len(each.runs) > 1 or len(each.devices) < len(devices)]
+    return [each.run_of if each.devices == devices else list(map(each.kinds().get, devices)) for each in differing]
+
+
+def _traits_of_paths(devices: Sequence[str], criteria: ClassCriteria, tag_keys: TagKeys) -> list[Sequence[Hashable]]:
+    """What the statement sees of the paths. Each trait has a value for each device."""
+    if not (criteria.levels or criteria.tags):
+        # The warning about the dialect looks for series that lie deeper than the pattern.
+        return [_depths(devices)] if criteria.rules.warns_of_differences else []
+    if devices and not criteria.tags and "`" not in "".join(devices):
+        shared_levels = len(nodes_of(path_above([min(devices), max(devices)])))
+        if max(criteria.levels) < shared_levels:
+            return [_depths(devices)]
+    paths = list(map(nodes_of, devices))
+    traits: list[Sequence[Hashable]] = [list(map(len, paths))]
+    traits += [[nodes[level] if level < len(nodes) else None for nodes in paths] for level in set(criteria.levels)]
+    if criteria.tags:
+        keys = map(tag_keys.keys_of, devices)
+        tags = [dict(zip(reversed(own), reversed(nodes), strict=False)) for own, nodes in zip(keys, paths, strict=True)]
+        traits += [[each.get(name) for each in tags] for name in criteria.tags]
+    return traits
+
+
+def _depths(devices: Sequence[str]) -> list[int]:
+    return list(map(str.count, devices, repeat(".")))
+
+
+def _numbered(traits: Sequence[Sequence[Hashable]], count: int) -> Positions:
+    """For each of so many devices a number from 0 on, which is the same if all traits are. Empty traits are skipped."""
+    differing = [each for each in traits if each and each.count(each[0]) < len(each)]
+    if not differing:
+        return np.zeros(count, np.int64)
+    keys = differing[0] if len(differing) == 1 else list(zip(*differing, strict=True))
+    numbers = {key: number for number, key in enumerate(dict.fromkeys(keys))}
+    return np.fromiter(map(numbers.__getitem__, keys), np.int64, count)
+
+
+class ClassCache(BoundedCache[ClassCriteria, tuple[object, DeviceClasses]]):
+    """The last classes, each with its `local_schema_stamp`."""
+
+    def __init__(self) -> None:
+        super().__init__(_CACHED_ENTRIES)
+
+
+async def find_classes(finder: RouteFinder, criteria: ClassCriteria) -> DeviceClasses:
+    cached = finder.node.caches.of(ClassCache)
+    # The stamp is taken first. So if the schema changes during the listings, the next query lists it again.
+    stamp = await local_schema_stamp(finder, criteria.patterns)
+    known = cached.get(criteria)
+    if known is not None and known[0] == stamp:
+        return known[1]
+    matches = {
+        pattern: await find_matches(finder, pattern, criteria.tags, matches_below=criteria.rules.matches_below)
+        for pattern in criteria.patterns
+    }
+    classes = DeviceClasses(criteria, matches, finder.node.cluster.state.tag_keys)
+    size = sum(len(each.devices) + _ENTRIES_PER_MEASUREMENT * sum(map(len, each.runs)) for each in matches.values())
+    if stamp is not None and size <= _CACHED_ENTRIES:
+        cached.put(criteria, (stamp, classes), max(size, _CACHED_ENTRIES // _CACHED_STATEMENTS))
+    return classes

@@ -1,0 +1,104 @@
+"""Lists devices with their kinds, and tells cheaply whether such a list is still current."""
+
+from collections.abc import Iterable, Sequence
+from functools import cache, partial
+from hashlib import blake2b
+
+import numpy as np
+
+from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.errors import NotReady
+from iotdb_cluster.pending import gather
+from iotdb_cluster.server.query.scan.devices import Readable, ReadGrants
+from iotdb_cluster.server.query.scan.listings import ListingReader
+from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, parse_pattern
+from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met
+from iotdb_cluster.storage.columns.device_pages import Devices
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
+from iotdb_cluster.types.devices import DeviceKind
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.schema import Measurement
+
+_VERSION_BYTES = 7
+"""So the version is a positive i64."""
+
+
+async def list_devices(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> Devices:
+    """The devices with readable series that match a pattern. Their kinds have only these series."""
+    tag_keys = (await finder.sync_meta()).tag_keys
+    listing = Listing(pattern, matches_below=False, kind=Kind.SERIES, in_runs=True)
+    return await ListingReader(finder).listed(listing, partial(_devices_of, tag_keys, grants))
+
+
+def _devices_of(tag_keys: TagKeys, grants: ReadGrants | None, rows: Iterable[Listed]) -> Devices:
+    # Similar devices share their runs, and an id is compared much faster than measurements. `runs` keeps the ids valid.
+    runs: dict[int, tuple[Measurement, ...]] = {}
+    runs_of: dict[str, list[int]] = {}
+    for row in rows:
+        runs[id(row.run)] = row.run
+        runs_of.setdefault(row.path, []).append(id(row.run))
+    kinds: dict[DeviceKind, int] = {}
+
+    @cache
+    def kind_number(own: tuple[int, ...], readable: Readable, keys: tuple[str, ...]) -> int | None:
+        found = [each for run in own for each in runs[run] if readable is None or each.name in readable]
+        measurements = sorted((each.name, each.sql_type) for each in found)
+        return kinds.setdefault(DeviceKind(tuple(measurements), keys), len(kinds)) if measurements else None
+
+    numbers: dict[str, int] = {}
+    for device, own in runs_of.items():
+        number = kind_number(tuple(own), None if grants is None else grants.of_device(device), tag_keys.keys_of(device))
+        if number is not None:
+            numbers[device] = number
+    return Devices(tuple(numbers), tuple(kinds), np.fromiter(numbers.values(), np.int32, len(numbers)))
+
+
+async def schema_version(finder: RouteFinder, pattern: str, grants: ReadGrants | None) -> int:
+    """A hash of what `list_devices` depends on, except aliases. Other series of the same data groups count, too."""
+    wide = Pattern.of_statement(pattern).wide
+
+    async def attempt() -> int:
+        await finder.sync_meta()
+        routes = await finder.fresh_routes(Lookup((wide,)))
+        state, groups = routes.state, sorted(routes.slots)
+        versions = await gather([_version_of_group(finder, routes, group) for group in groups])
+        databases = [(path, state.generation_of(path)) for path in databases_met(state, parse_pattern(wide))]
+        facts = databases, groups, versions, state.tag_keys.version, None if grants is None else sorted(grants.places)
+        return int.from_bytes(blake2b(repr(facts).encode(), digest_size=_VERSION_BYTES).digest())
+
+    return await finder.retry_while_moving(attempt)
+
+
+async def local_schema_stamp(finder: RouteFinder, patterns: Sequence[str]) -> object | None:
+    """A value that changes with the matches of some patterns, their properties, and their data groups.
+
+    None unless this node has all these groups, because the version that other nodes tell leaves out aliases and tags.
+    """
+    lookup = Lookup(tuple(dict.fromkeys(Pattern.of_statement(pattern).wide for pattern in patterns)))
+
+    async def attempt() -> object | None:
+        await finder.sync_meta()
+        routes = await finder.fresh_routes(lookup)
+        versions = []
+        for group in sorted(routes.slots):
+            member = finder.members.find(group)
+            if member is None:
+                return None
+            versions.append((await _version_of_group(finder, routes, group), member.store.schema_identity))
+        state = routes.state
+        return versions, state.table, state.databases, state.tag_keys.version
+
+    return await finder.retry_while_moving(attempt)
+
+
+async def _version_of_group(finder: RouteFinder, routes: Routes, group: GroupId) -> int:
+    member, slots, context = finder.members.find(group), routes.slots[group], finder.context
+    if member is not None:
+        await check_readable(finder.node, member, slots, context.deadline, is_strong=context.is_strong)
+        check_known(member, slots, routes.state.slot_map.slot_count)
+        return member.store.schema_version
+    version = (await finder.ask_for_series(routes, group, [], slots)).schema_version
+    if version is None:
+        raise NotReady(f"a member of the data group of header {group} has not applied the upgrade yet: try again")
+    return version

@@ -1,0 +1,128 @@
+"""Answers long windows from the hourly statistics of data files, so that their points need not be decoded."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.windows import Grid
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.storage.timeseries.parquet.hours import HOUR_PARTIALS
+from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
+from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
+from iotdb_cluster.types.schema import DataType
+
+_KEPT_SHARE = 0.25
+"""If a query needs less than this share of a segment, the next one probably needs more of it. So it is cached."""
+
+_HOUR_BYTES = 8 * (len(RunStatistics._fields) - 1 + len(HOUR_PARTIALS))
+"""The most memory that one hour of a series takes in the cache."""
+
+
+def hours_fit_cache(first: Times, last: Times, length: int, columns: int, limit_bytes: int) -> bool:
+    """True if a cache holds the hours of parts with these first and last times."""
+    hours = float(np.sum(last // length - first // length + 1, dtype=np.float64))
+    return _HOUR_BYTES * hours * columns <= limit_bytes
+
+
+def hours_have(data_type: DataType, partials: Sequence[str]) -> bool:
+    """True if hourly statistics have these partial aggregates for a series of this type."""
+    return not partials or (data_type is not DataType.TEXT and set(partials).issubset(HOUR_PARTIALS))
+
+
+def hours_fit(reader: FileReader, grid: Grid) -> bool:
+    """True if a file has hourly statistics, and no border between two windows divides an hour."""
+    hours, windows = reader.index.hours, grid.windows
+    if hours is None:
+        return False
+    if windows is None or grid.count == 1:
+        return True
+    return not (windows.start % hours.length or windows.unit % hours.length or windows.step % hours.length)
+
+
+@dataclass(frozen=True, slots=True)
+class HourRuns:
+    """The hours of one segment, joined to a run for each part and window."""
+
+    reader: FileReader
+    segment: int
+    answered: Positions
+    """The positions of the parts, among those that were asked for, whose wanted points all lie in these runs."""
+    parts: Positions
+    """The position of the part of each run."""
+    windows: Positions
+    begins: Positions
+    ends: Positions
+    keep: bool
+
+    def statistics(self, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
+        """The runs in which a column has points, with the named partial aggregates. None if there are none."""
+        found = self._hours_of(key, names) if len(self.begins) else None
+        if found is None:
+            return None
+        if len(found.runs) == len(self.begins) and np.array_equal(found.runs, self.begins):
+            return found._replace(runs=np.arange(len(self.begins)))  # Each run has one hour with points.
+        begins, ends = found.runs.searchsorted(self.begins), found.runs.searchsorted(self.ends)
+        (filled,) = (ends > begins).nonzero()
+        if not len(filled):
+            return None
+        begins, ends = begins[filled], ends[filled]
+        runs = Runs(begins, ends)
+        counts = runs.reduced("sum", found.counts).astype(np.int64)
+        partials = {name: runs.reduced(name, found.partials[name]) for name in names}
+        return RunStatistics(filled, counts, found.first[begins], found.last[ends - 1], partials)
+
+    def _hours_of(self, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
+        if key != ROW:
+            return self.reader.hour_statistics(self.segment, key, names, keep=self.keep)
+        hours = self.reader.hours(self.segment)
+        return RunStatistics(np.arange(len(hours.rows)), hours.rows, hours.first, hours.last, {})
+
+
+def hour_runs(
+    reader: FileReader, numbers: Positions, first: Times, last: Times, grid: Grid, *, fits_cache: bool = False
+) -> Iterator[HourRuns]:
+    """The runs of those parts for which hours answer. `hours_fit` must be true.
+
+    `numbers` are ascending positions of parts in the file. All their points from `first` to `last` must count.
+    With `fits_cache`, all hours of the query stay cached, because a dashboard repeats it.
+    """
+    index = reader.index.hours
+    assert index is not None
+    first, last = np.maximum(first, grid.first), np.minimum(last, grid.last if grid.count > 1 else grid.lasts()[0])
+    (candidates,) = _has_whole_hours(reader, numbers, first, last, index.length).nonzero()
+    for segment, low, high in index.segments_of(numbers[candidates]):
+        hours, own = reader.hours(segment), candidates[low:high]
+        begins = hours.parts.searchsorted(numbers[own])
+        counts = hours.parts.searchsorted(numbers[own], "right") - begins
+        at, parts = ranges(begins, counts), own.repeat(counts)
+        hour_first, hour_last = hours.first[at], hours.last[at]
+        windows = grid.windows_of(hour_first, hour_last)
+        is_wanted = (windows >= 0) & (hour_first >= first[parts]) & (hour_last <= last[parts])
+        at, parts, windows = at[is_wanted], parts[is_wanted], windows[is_wanted]
+        is_border = np.ones(len(at) + 1, np.bool_)
+        is_border[1:-1] = (parts[1:] != parts[:-1]) | (windows[1:] != windows[:-1])
+        (borders,) = is_border.nonzero()
+        starts = borders[:-1]
+        yield HourRuns(
+            reader,
+            segment,
+            answered=own[counts > 0],
+            parts=parts[starts],
+            windows=windows[starts],
+            begins=at[starts],
+            ends=at[borders[1:] - 1] + 1,
+            keep=fits_cache or len(at) < _KEPT_SHARE * len(hours.parts),
+        )
+
+
+def _has_whole_hours(reader: FileReader, numbers: Positions, first: Times, last: Times, length: int) -> Mask:
+    """True for the parts in which the wanted times begin and end with the part or with an hour."""
+    parts = reader.index.parts
+    begins_well = (first <= parts.min_time[numbers]) | (first % length == 0)
+    ends_well = (last >= parts.max_time[numbers]) | (last % length == length - 1)
+    is_whole: Mask = begins_well & ends_well
+    return is_whole

@@ -1,0 +1,164 @@
+"""Lists series, devices and other nodes of the tree: in each data group, and then joined for all databases."""
+
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+from heapq import merge
+from itertools import chain, islice
+from typing import TypeVar
+
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.pending import gather
+from iotdb_cluster.protocol.payloads.schemas import decode_schemas
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.remote.listing_bytes import decode_rows, encode_listing
+from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, names_device, parse_pattern
+from iotdb_cluster.server.query.scan.slot_checks import check_known, check_readable, databases_met
+from iotdb_cluster.storage.partition.moves import GroupSlots
+from iotdb_cluster.storage.timeseries.schema.listing import HASH_ORDER_MAX, Kind, Listed, Listing, listed
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.hash_order import tree_order
+from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.paths import nodes_of, split_series
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.schema import TimeseriesSchema
+
+_ROWS_PER_CHECK = 32
+"""To read the clock takes about as long as to list a device."""
+
+T = TypeVar("T")
+
+
+class ListingReader:
+    """Lists the schema for one query."""
+
+    def __init__(self, finder: RouteFinder) -> None:
+        self._finder = finder
+
+    async def listed(self, listing: Listing, take: Callable[[Iterator[Listed]], T]) -> T:
+        """What `take` makes of the rows of a listing. It is called again if they end with `SlotMoving`."""
+
+        async def attempt() -> T:
+            rows = await self._rows(listing)
+            first = list(islice(rows, 1))
+            if not first and self._finder.may_lack_databases:
+                await self._finder.sync_meta()
+                rows = await self._rows(listing)
+            return take(chain(first, rows))
+
+        return await self._finder.retry_while_moving(attempt)
+
+    async def _rows(self, listing: Listing) -> Iterator[Listed]:
+        """The rows of all databases, one after the other."""
+        wide = Pattern.of_statement(listing.pattern).wide
+        is_narrow = listing.kind is Kind.SERIES and not listing.matches_below and names_device(listing.pattern)
+        routes = await self._finder.fresh_routes(Lookup((wide,), frozenset([wide] if is_narrow else ())))
+        slots: dict[GroupId, dict[str, Sequence[Slot]]] = {group: {} for group in routes.slots}
+        for database in databases_met(routes.state, parse_pattern(wide)):
+            for region in routes.table.regions_of(database):
+                if region.group in slots:
+                    slots[region.group][database] = region.slots
+        regions: dict[str, list[Iterable[Listed]]] = {}
+        answers = await gather([self._in_group(routes, group, own, listing) for group, own in slots.items()])
+        for databases, answer in zip(slots.values(), answers, strict=True):
+            for database, rows in zip(databases, answer, strict=True):
+                regions.setdefault(database, []).append(rows)
+        order = sorted(regions)
+        if not listing.in_creation_order:
+            order = [order[at] for at in tree_order(order)]
+        return chain.from_iterable([_of_database(routes.state, each, regions[each], listing) for each in order])
+
+    async def _in_group(
+        self, routes: Routes, group: GroupId, regions: Mapping[str, Sequence[Slot]], listing: Listing
+    ) -> Sequence[Iterable[Listed]]:
+        """The rows of each database in one data group. `regions` has the slots of each database there."""
+        finder, state, context = self._finder, routes.state, self._finder.context
+        slots = set(chain.from_iterable(regions.values()))
+        member = finder.members.find(group)
+        if member is not None:
+            await check_readable(finder.node, member, slots, context.deadline, is_strong=context.is_strong)
+            found = [await held_rows(member, database, listing, slots, context) for database in regions]
+            check_known(member, slots, state.slot_map.slot_count)
+            return found
+        if not supports(state.format, Feature.REMOTE_LISTINGS):
+            answer = await finder.ask_for_series(routes, group, [Pattern.of_statement(listing.pattern).wide], slots)
+            tree = _tree_of(state, decode_schemas(answer.found[0]))
+            return [listed(tree, nullcontext(), database, listing) for database in regions]
+        asked = listing if supports(state.format, Feature.DEVICE_SCANS) else replace(listing, in_runs=False)
+        answer = await finder.ask_for_series(routes, group, list(regions), slots, encode_listing(asked))
+        rows = [decode_rows(each) for each in answer.found]
+        return rows if asked == listing else [map(Listed.as_run, each) for each in rows]
+
+
+def _tree_of(state: MetaState, schemas: Iterable[TimeseriesSchema]) -> SchemaTree:
+    """Before format 4, other nodes cannot list. They send all series that may match."""
+    tree = SchemaTree()
+    for schema in schemas:
+        if database := state.database_of(schema.path):
+            tree.databases.setdefault(database, {})
+            tree.add_series(database, split_series(schema.path)[0], (measurement_of(schema),))
+    return tree
+
+
+async def held_rows(
+    member: DataGroupMember, database: str, listing: Listing, slots: Container[Slot], context: QueryContext
+) -> Iterator[Listed]:
+    """The rows of a database. They end with `SlotMoving` unless the group holds just these of its slots.
+
+    A store lists all that it has. So rows of further buckets would be counted in two groups.
+    """
+
+    def checked() -> GroupSlots:
+        states = member.slots.states
+        if states.held(database) != [slot for slot in states.slot_map.slots_of(database) if slot in slots]:
+            raise SlotMoving(f"a part of {database} moves from or to the data group of header {member.group}")
+        return states
+
+    def rows(states: GroupSlots, limit: int | None) -> Iterator[Listed]:
+        for number, row in enumerate(islice(member.store.listed(database, listing), limit)):
+            if not number % _ROWS_PER_CHECK:
+                context.check()
+            if member.slots.states is not states:
+                states = checked()
+            yield row
+        checked()
+
+    states, limit = checked(), listing.limit
+    if states.slot_map.is_spread(database):
+        listing, limit = replace(listing, by_path=True), limit and max(limit, HASH_ORDER_MAX + 1)
+        # A step of a move changes the slots before the store.
+        await member.wait_applied(member.store.applied.index, context.deadline)
+    return rows(states, limit)
+
+
+def _of_database(
+    state: MetaState, database: str, regions: Sequence[Iterable[Listed]], listing: Listing
+) -> Iterator[Listed]:
+    """The rows of all regions of a database.
+
+    The order of a spread one must not depend on the places of its buckets, so it is that of the devices' paths. Hash
+    order needs all rows at once, so only few rows or sums get it.
+    """
+    if not state.slot_map.is_spread(database):
+        yield from regions[0]
+        return
+    rows = merge(*regions, key=lambda row: nodes_of(row.path)[: -1 if row.schema else None])
+    if listing.in_creation_order:
+        yield from rows
+    elif listing.summed_level is not None:
+        yield from _in_tree_order(list(rows))
+    else:
+        first = list(islice(rows, HASH_ORDER_MAX + 1))
+        if sum(row.matches for row in first) > HASH_ORDER_MAX:
+            yield from chain(first, rows)
+        elif listing.in_runs:
+            yield from map(Listed.as_run, _in_tree_order([each for run in first for each in run.single_series()]))
+        else:
+            yield from _in_tree_order(first)
+
+
+def _in_tree_order(rows: Sequence[Listed]) -> list[Listed]:
+    return [rows[at] for at in tree_order([row.path for row in rows])]

@@ -1,0 +1,324 @@
+"""Aggregates the parts of many devices by window: from statistics where they answer, and otherwise a chunk at a time.
+
+Aggregates of many series and scans of devices both use it. They differ only in the tables that collect its results.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
+from typing import NamedTuple, Protocol
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.windows import Grid
+from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_fit_cache, hours_have
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
+from iotdb_cluster.storage.timeseries.read.chunks import (
+    BEGIN,
+    DEVICE,
+    END,
+    FIRST,
+    LAST,
+    NUMBER,
+    WHOLE,
+    Chunk,
+    FileSource,
+)
+from iotdb_cluster.storage.timeseries.read.database_reader import VALUE_BYTES, DatabaseReader
+from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
+from iotdb_cluster.storage.timeseries.read.visible_cells import ROW, RowRule, existing_rows
+from iotdb_cluster.types.schema import DataType
+
+SHORTER = 16
+"""Runs are cached if they have this many rows on average."""
+
+BATCH_RUNS = 65_536
+"""A batch ends when it has this many runs. They include those of unwanted series, so there may be very many."""
+
+_ALL_ROWS = RowRule((), are_all=True)
+
+
+class RunTable(Protocol):
+    """Collects the partial aggregates of one column, or those of the rows if its key is `ROW`."""
+
+    key: ColumnKey
+    partials: tuple[str, ...]
+    needs_times: bool
+    """If false, the first and last times of the runs may be left out."""
+
+    def add(self, devices: Positions, windows: Positions, found: RunStatistics) -> None:
+        """Add runs of one source, sorted by device and time. A device may have several in a window."""
+
+
+class _Runs(NamedTuple):
+    """The runs of one column in a chunk. `found.runs` has the position of the part of each."""
+
+    windows: Positions
+    """Counted from the phase of the grid, so that they are the same for other grids of this phase."""
+    found: RunStatistics
+
+
+_NOTHING = np.empty(0, np.int64)
+_NO_RUNS = _Runs(_NOTHING, RunStatistics(_NOTHING, _NOTHING, _NOTHING, _NOTHING, {}))
+
+
+class PartAggregator:
+    """Aggregates so many columns of some parts. `check` is called between chunks, and may stop the query.
+
+    With a filter, and for a count of rows, no part may share rows with another one.
+    """
+
+    def __init__(
+        self,
+        reader: DatabaseReader,
+        parts: Positions,
+        column_count: int,
+        check: Callable[[], None],
+        row_rule: RowRule = _ALL_ROWS,
+        row_filter: RowFilter | None = None,
+    ) -> None:
+        self._reader = reader
+        self._parts = parts
+        self._column_count = column_count
+        self._check = check
+        self._row_rule = row_rule
+        self._filter = row_filter
+        self._are_hours_kept: bool | None = None
+
+    def fill(self, tables: Sequence[RunTable], grid: Grid) -> None:
+        """Add the points in some windows to the tables. They are decoded only where no statistics answer for them."""
+        parts = self._parts
+        if grid.windows is not None:
+            parts = parts[(parts[:, FIRST] <= grid.last) & (parts[:, LAST] >= grid.first)]
+        in_parts = [each for each in tables if self._is_stored(each) and _parts_have(each)]
+        in_hours = [each for each in in_parts if hours_have(each.key[1], each.partials)]
+        for file, own in self._reader.files(parts):
+            self._check()
+            left = own
+            if in_parts:
+                is_answered = _add_part_statistics(file, left, in_parts, grid)
+                left = self._unanswered(left, is_answered, _without(tables, in_parts), grid)
+            if len(left) and in_hours and hours_fit(file.reader, grid):
+                is_answered = self._add_hours(file, left, in_hours, grid)
+                left = self._unanswered(left, is_answered, _without(tables, in_hours), grid)
+            self._decode(left, tables, grid)
+        self._decode(self._reader.in_memory(parts), tables, grid)
+
+    def _unanswered(self, parts: Positions, is_answered: Mask, others: Sequence[RunTable], grid: Grid) -> Positions:
+        """The parts for which statistics have not answered. Tables that they could not serve decode the rest now."""
+        if others:
+            self._decode(parts[is_answered], others, grid)
+        return parts.compress(~is_answered, axis=0)
+
+    def _is_stored(self, table: RunTable) -> bool:
+        """True if a table takes a whole part as it is stored, whatever the query and the user are."""
+        return self._filter is None and (table.key != ROW or self._row_rule.are_all)
+
+    @cached_property
+    def _fits_cache(self) -> bool:
+        return self._reader.fits_cache(self._parts, self._column_count)
+
+    def _add_hours(self, file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> Mask:
+        """Add the hourly statistics of the parts for which they answer. True for those parts."""
+        is_answered = np.zeros(len(parts), np.bool_)
+        (places,) = self._reader.is_untouched(file, parts).nonzero()
+        own = parts[places]
+        fits_cache = self._hours_fit_cache(file)
+        for runs in hour_runs(file.reader, own[:, NUMBER], own[:, FIRST], own[:, LAST], grid, fits_cache=fits_cache):
+            self._check()
+            is_answered[places[runs.answered]] = True
+            devices = own[runs.parts, DEVICE]
+            for table in tables:
+                found = runs.statistics(table.key, table.partials)
+                if found is not None:
+                    table.add(devices[found.runs], runs.windows[found.runs], found)
+        return is_answered
+
+    def _hours_fit_cache(self, file: FileSource) -> bool:
+        """True if the next query may find the hours of all files in the cache. They are as long as in this file."""
+        if self._are_hours_kept is None:
+            hours = file.reader.index.hours
+            assert hours is not None
+            first, last = self._parts[:, FIRST], self._parts[:, LAST]
+            limit_bytes = self._reader.cache.limit_bytes
+            self._are_hours_kept = hours_fit_cache(first, last, hours.length, self._column_count, limit_bytes)
+        return self._are_hours_kept
+
+    def _decode(self, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> None:
+        if not tables or not len(parts):
+            return
+
+        def runs_of(chunk: Chunk) -> list[_Runs]:
+            self._check()
+            return self._runs_of(chunk, grid, tables)
+
+        for chunks, found in _batches(self._reader.chunks(parts), runs_of):
+            for table, of_chunks in zip(tables, zip(*found, strict=True), strict=True):
+                filled = [(chunk, runs) for chunk, runs in zip(chunks, of_chunks, strict=True) if len(runs.windows)]
+                if filled:
+                    devices = np.concatenate([chunk.parts[:, DEVICE][runs.found.runs] for chunk, runs in filled])
+                    windows = np.concatenate([runs.windows for _, runs in filled]) - grid.since_phase
+                    table.add(devices, windows, joined_runs([runs.found for _, runs in filled]))
+
+    def _runs_of(self, chunk: Chunk, grid: Grid, tables: Sequence[RunTable]) -> list[_Runs]:
+        """The runs of each column in the windows. Those of whole chunks are cached, if they are much smaller."""
+        key = chunk.source.key_of(chunk)
+        if key is None or not all(map(self._is_stored, tables)):
+            return self._computed(chunk, grid, tables)
+        if chunk.parts[:, FIRST].min() < grid.first or grid.last < chunk.parts[:, LAST].max():
+            return self._computed(chunk, grid, tables)
+        kept = self._reader.cache
+        keys = [(key, grid.phase, each.key, each.partials, each.needs_times) for each in tables]
+        found: list[_Runs | None] = [kept.get(key) for key in keys]
+        missing = [at for at, runs in enumerate(found) if runs is None]
+        if missing:
+            for at, runs in zip(missing, self._computed(chunk, grid, [tables[at] for at in missing]), strict=True):
+                found[at] = runs
+                if SHORTER * len(runs.windows) <= chunk.source.rows(chunk.number):
+                    kept.put(keys[at], runs, VALUE_BYTES * (5 + len(runs.found.partials)) * len(runs.windows))
+        return [runs for runs in found if runs is not None]
+
+    def _computed(self, chunk: Chunk, grid: Grid, tables: Sequence[RunTable]) -> list[_Runs]:
+        runs = _row_runs(chunk, grid)
+        if runs is not None and self._filter is not None:
+            runs = runs.only(self._filter.passing_rows(self._reader, chunk))
+        if runs is None:
+            return [_NO_RUNS] * len(tables)
+        return [
+            _NO_RUNS if column is None else runs.of_column(column, table.partials, with_times=table.needs_times)
+            for table, column in zip(tables, self._columns(chunk, tables), strict=True)
+        ]
+
+    def _columns(self, chunk: Chunk, tables: Sequence[RunTable]) -> Iterator[Column | None]:
+        """The visible cells of each table. Values are left out if the table needs only their number and times."""
+        source = chunk.source
+        stored = [each for each in tables if each.key != ROW]
+        read = [each.key for each in stored if each.partials or not source.is_filled(chunk.parts, each.key)]
+        decoded = source.columns(chunk.number, read, keep=self._fits_cache) if read else []
+        columns = dict(zip(read, decoded, strict=True))
+        masks = self._reader.hidden(chunk, [each.key for each in stored])
+        for table in tables:
+            if table.key == ROW:
+                # A row that passes a filter has a value, so it exists.
+                yield Column(_NOTHING, None if self._filter else existing_rows(self._reader, chunk, self._row_rule))
+                continue
+            column = columns.get(table.key, Column(_NOTHING))
+            hidden = next(masks)
+            if column is not None and hidden is not None:
+                column = Column(column.values, ~hidden if column.valid is None else column.valid & ~hidden)
+            yield column
+
+
+class _RowRuns:
+    """The rows of a chunk, divided into a run for each part and window. No run is empty.
+
+    If only some `rows` count, `begins` and `ends` are positions among these.
+    """
+
+    def __init__(
+        self,
+        chunk: Chunk,
+        part_of: Positions,
+        windows: Positions,
+        begins: Positions,
+        ends: Positions,
+        rows: Positions | None = None,
+    ) -> None:
+        self._chunk = chunk
+        self._part_of = part_of
+        self._windows = windows
+        self._begins = begins
+        self._ends = ends
+        self._rows = rows
+        self._counts = ends - begins
+        self._runs = Runs(begins, ends)
+
+    def only(self, kept: Positions) -> "_RowRuns | None":
+        """The runs with only the rows at some ascending positions. None if no run is left."""
+        begins, ends = kept.searchsorted(self._begins), kept.searchsorted(self._ends)
+        (filled,) = (ends > begins).nonzero()
+        if not len(filled):
+            return None
+        rows = kept if self._rows is None else self._rows[kept]
+        return _RowRuns(self._chunk, self._part_of[filled], self._windows[filled], begins[filled], ends[filled], rows)
+
+    def of_column(self, column: Column, names: Sequence[str], *, with_times: bool) -> _Runs:
+        if column.valid is not None:
+            with_values = self.only(np.flatnonzero(column.valid if self._rows is None else column.valid[self._rows]))
+            if with_values is None:
+                return _NO_RUNS
+            return with_values.of_column(Column(column.values), names, with_times=with_times)
+        values = column.values if self._rows is None or not names else column.values[self._rows]
+        partials = {name: self._runs.reduced(name, values) for name in names}
+        first, last = self._times if with_times else (_NOTHING, _NOTHING)
+        return _Runs(self._windows, RunStatistics(self._part_of, self._counts, first, last, partials))
+
+    @cached_property
+    def _times(self) -> tuple[Positions, Positions]:
+        """The first and the last time of each run."""
+        parts = self._chunk.parts
+        is_by_part = len(self._counts) == len(parts) and parts[:, WHOLE].all()
+        if is_by_part and np.array_equal(self._counts, (parts[:, END] - parts[:, BEGIN])[self._part_of]):
+            return parts[self._part_of, FIRST], parts[self._part_of, LAST]
+        times = self._chunk.source.times(self._chunk.number)
+        if self._rows is None:
+            return times[self._begins], times[self._ends - 1]
+        return times[self._rows[self._begins]], times[self._rows[self._ends - 1]]
+
+
+def _row_runs(chunk: Chunk, grid: Grid) -> _RowRuns | None:
+    """None if no row lies in a window."""
+    parts = chunk.parts
+    if grid.windows is None and parts[:, WHOLE].all():
+        return _RowRuns(chunk, np.arange(len(parts)), np.zeros(len(parts), np.int64), parts[:, BEGIN], parts[:, END])
+    begins, ends = chunk.rows_between(np.maximum(parts[:, FIRST], grid.first), np.minimum(parts[:, LAST], grid.last))
+    (filled,) = (ends > begins).nonzero()
+    if not len(filled):
+        return None
+    part_of, windows, begins, ends = grid.runs_of_parts(chunk.source.times(chunk.number), begins[filled], ends[filled])
+    return _RowRuns(chunk, filled[part_of], windows + grid.since_phase, begins, ends) if len(begins) else None
+
+
+def _parts_have(table: RunTable) -> bool:
+    """True if the statistics of parts have the partial aggregates of a table."""
+    return not table.partials or (table.key[1] is not DataType.TEXT and set(table.partials).issubset(PARTIALS))
+
+
+def _without(tables: Sequence[RunTable], answered: Sequence[RunTable]) -> list[RunTable]:
+    left_out = set(map(id, answered))
+    return [each for each in tables if id(each) not in left_out]
+
+
+def _add_part_statistics(file: FileSource, parts: Positions, tables: Sequence[RunTable], grid: Grid) -> Mask:
+    """Add the statistics of the whole parts within one window. True for those parts."""
+    windows = grid.windows_of(parts[:, FIRST], parts[:, LAST])
+    is_answered: Mask = (windows >= 0) & (parts[:, WHOLE] == 1)
+    if any(table.key != ROW for table in tables):
+        is_answered &= file.has_statistics(parts[:, END] - parts[:, BEGIN])
+    if is_answered.any():
+        own, windows = parts.compress(is_answered, axis=0), windows[is_answered]
+        of_rows = RunStatistics(np.arange(len(own)), own[:, END] - own[:, BEGIN], own[:, FIRST], own[:, LAST], {})
+        for table in tables:
+            found = of_rows if table.key == ROW else file.statistics(own, table.key, table.partials)
+            if found is not None:
+                table.add(own[found.runs, DEVICE], windows[found.runs], found)
+    return is_answered
+
+
+def _batches(
+    chunks: Iterable[Chunk], runs_of: Callable[[Chunk], list[_Runs]]
+) -> Iterator[tuple[list[Chunk], list[list[_Runs]]]]:
+    """Chunks of one source, such as row groups of a file, with their runs. One merge takes them all."""
+    batch: list[Chunk] = []
+    found: list[list[_Runs]] = []
+    runs = 0
+    for chunk in chunks:
+        if batch and (runs >= BATCH_RUNS or chunk.source is not batch[-1].source):
+            yield batch, found
+            batch, found, runs = [], [], 0
+        batch.append(chunk)
+        found.append(runs_of(chunk))
+        runs += sum([len(each.windows) for each in found[-1]])
+    if batch:
+        yield batch, found

@@ -1,0 +1,93 @@
+"""Reads rows from the newest to the oldest, for ORDER BY TIME DESC.
+
+Files can only be read forward. So time is divided into ranges, and the last range is read first. The newest rows of a
+long series arrive soon, in little memory.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.server.query.context import Guard
+from iotdb_cluster.server.query.operators.streams import RowStream
+from iotdb_cluster.server.query.rows import DataTypes, Rows, concat_rows, empty_rows
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+ROWS_AT_ONCE = 65_536
+_FACTOR = 8
+"""If a range has less than 1/8 of the wanted rows, the next one is 8 times as long. If it has more than 8 times as
+many, it is shortened by the same factor."""
+
+
+class LastRow(NamedTuple):
+    """The time of the last row, and the usual time between the rows before it."""
+
+    time: int
+    step: int
+
+
+class ReverseScan:
+    """Returns rows in descending order of time. The first ones cost the same however many rows come before them.
+
+    `open_between` opens the rows between two times, both included. `last_until` finds the last row up to a time,
+    without testing its values. `wanted` is the number of rows that the query needs, if it has a limit.
+    """
+
+    def __init__(
+        self,
+        data_types: DataTypes,
+        open_between: Callable[[int, int], RowStream],
+        last_until: Callable[[int], Awaitable[LastRow | None]],
+        guard: Guard,
+        wanted: int | None,
+    ) -> None:
+        self.data_types = data_types
+        self._open = open_between
+        self._last_until = last_until
+        self._guard = guard
+        self._wanted = min(ROWS_AT_ONCE, wanted or ROWS_AT_ONCE)
+        self._last = GREATEST_TIME
+        self._length = 0
+
+    async def next_rows(self) -> Rows:
+        """The next rows; none at the end."""
+        is_in_gap = not self._length
+        while self._last >= LEAST_TIME:
+            self._guard.check()
+            if is_in_gap:
+                if (found := await self._last_until(self._last)) is None:
+                    break
+                self._last, self._length = found.time, self._length or found.step * self._wanted
+            first = max(LEAST_TIME, self._last - self._length + 1)
+            rows = await self._all_rows(first, self._last)
+            is_in_gap = rows is not None and not len(rows)
+            if rows is None:
+                self._length = max(1, self._length // _FACTOR)
+                continue
+            self._last = first - 1
+            if len(rows) * _FACTOR <= self._wanted:
+                self._length *= _FACTOR
+            if len(rows):
+                return rows.take(np.arange(len(rows))[::-1])
+        self.close()
+        return empty_rows(self.data_types)
+
+    def close(self) -> None:
+        """Free the memory and return no more rows."""
+        self._guard.track_memory(self, 0)
+        self._last = LEAST_TIME - 1
+
+    async def _all_rows(self, first: int, last: int) -> Rows | None:
+        """None if there are far too many."""
+        stream = self._open(first, last)
+        try:
+            parts: list[Rows] = []
+            while len(rows := await stream.next_rows()):
+                if sum(map(len, parts)) > _FACTOR * self._wanted:
+                    return None
+                parts.append(rows)
+                self._guard.track_memory(self, sum(part.size_bytes for part in parts))
+            return concat_rows(parts, self.data_types)
+        finally:
+            stream.close()

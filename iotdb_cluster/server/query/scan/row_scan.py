@@ -1,0 +1,84 @@
+"""Reads the rows of series, from this node and others. Conditions are tested where the points are, if possible."""
+
+from collections.abc import Mapping, Sequence
+
+from iotdb_cluster.server.query.operators.merge import MergeByTime
+from iotdb_cluster.server.query.operators.streams import RowStream, project
+from iotdb_cluster.server.query.predicates import (
+    AllOf,
+    AnyOf,
+    PointFilters,
+    Predicate,
+    ValueTest,
+    tested_positions,
+    with_positions,
+)
+from iotdb_cluster.server.query.scan.sources import LocalRows, RemoteRows, Sources, batch_rows
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.types.identity import GroupId
+
+SERIES_OF_A_CALL = 16
+"""The most series in a call, if they can be read independently. Several calls use several cores of the other node."""
+
+
+def scan_rows(
+    sources: Sources,
+    known: Sequence[KnownSeries],
+    condition: Predicate | None,
+    wanted: Sequence[int],
+    limit: int | None = None,
+) -> RowStream:
+    """The rows at which a condition on the `known` series holds, with those at the `wanted` positions as columns.
+
+    Each row has a value in at least one of them. `limit` says how many rows the caller needs. It only saves work: the
+    stream may return more.
+    """
+    needed = [*wanted, *sorted(tested_positions(condition).difference(wanted))]
+    series, condition = [known[at] for at in needed], with_positions(condition, needed)
+    order: list[int] = []
+    remote: dict[GroupId, list[int]] = {}
+    for position, one in enumerate(series):
+        (order if sources.is_local(one.group) else remote.setdefault(one.group, [])).append(position)
+    filters = PointFilters(condition)
+    is_tested = filters.are_enough(len(series))
+    if not order and len(remote) == 1 and (not is_tested or len(series) <= SERIES_OF_A_CALL):
+        # One other group has all series, so it can test the whole condition.
+        return MergeByTime([RemoteRows(sources, series, len(wanted), condition, limit)], sources.context)
+    # If rows must be tested again, any number of them may be needed to find `limit` matches.
+    limit = limit if is_tested else None
+    readers = {at: sources.read(series[at], filters.of(at)) for at in order}
+    skip_unmatched(readers, None if is_tested else condition)
+    parts: list[RowStream] = [LocalRows(series[at].data_type, readers[at], batch_rows(limit)) for at in order]
+    for positions in remote.values():
+        for begin in range(0, len(positions), SERIES_OF_A_CALL):
+            some = positions[begin : begin + SERIES_OF_A_CALL]
+            order += some
+            parts.append(
+                RemoteRows(sources, [series[at] for at in some], len(some), with_positions(condition, some), limit)
+            )
+    stream = MergeByTime(parts, sources.context)
+    if is_tested and order == list(range(len(wanted))):
+        return stream
+    places = {position: place for place, position in enumerate(order)}
+    residual = None if is_tested else with_positions(condition, order)
+    return project(stream, residual, [places[position] for position in range(len(wanted))])
+
+
+def skip_unmatched(readers: Mapping[int, SeriesReader], condition: Predicate | None) -> None:
+    """Let all series skip the times at which statistics rule out a condition. The rows must still be tested with it."""
+
+    def unmatched(term: Predicate | None) -> list[Span]:
+        match term:
+            case ValueTest(position, _, test) if position in readers:
+                return readers[position].unmatched(test)
+            case AllOf(terms):
+                return [span for each in terms for span in unmatched(each)]
+            case AnyOf(terms):
+                return spans_without([span for each in terms for span in spans_without(unmatched(each))])
+        return []
+
+    if spans := unmatched(condition):
+        for reader in readers.values():
+            reader.skip(spans)

@@ -1,0 +1,206 @@
+"""Opens series: in a store of this node, or by calls to another member of their data group."""
+
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.predicates import Predicate
+from iotdb_cluster.server.query.remote.calls import LastPointsRequest, RowsPage, RowsRequest
+from iotdb_cluster.server.query.result_bytes import unpacked_rows
+from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.server.query.scan.local_members import LocalMembers
+from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import Value
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch
+from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import GroupId, Node
+from iotdb_cluster.types.paths import WILDCARD, series_path
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.widening import check_not_widened
+
+BATCH_ROWS = 65_536
+"""Rows in one read from a source. A row group of a data file has as many."""
+
+
+def batch_rows(limit: int | None) -> int:
+    """The rows to read at once if at most `limit` are needed."""
+    return BATCH_ROWS if limit is None else min(BATCH_ROWS, limit)
+
+
+def open_held_devices(
+    node: NodeParts, member: DataGroupMember, devices: Collection[str], count: int
+) -> list[DatabaseReader]:
+    """Open devices to read `count` series. Raises `SlotMoving` if the slot of one has left the member's group."""
+    readers = member.store.open_devices(devices, count)
+    try:
+        slot_map = member.slots.states.slot_map
+        for reader in readers:
+            check_held(member, slot_map.slots_of_devices(reader.database, reader.devices))
+        for device in set(devices).difference(*[reader.devices for reader in readers]):
+            check_held(member, slots_here(node, member, series_path(device, WILDCARD)))
+    except SlotMoving:
+        for reader in readers:
+            reader.close()
+        raise
+    return readers
+
+
+class LocalRows:
+    """The points of a series in a store of this node, as rows."""
+
+    def __init__(self, data_type: DataType, reader: SeriesReader, max_rows: int) -> None:
+        self.data_types: DataTypes = (data_type,)
+        self._reader = reader
+        self._max_rows = max_rows
+
+    async def next_rows(self) -> Rows:
+        """The next points as rows; none at the end."""
+        times, values = self._reader.next_batch(self._max_rows)
+        return Rows(times, (Column(values),)) if len(times) else empty_rows(self.data_types)
+
+    def close(self) -> None:
+        """Free files and memory."""
+        self._reader.close()
+
+
+class RemoteRows:
+    """Rows of series of one data group, read by calls to a member on another node.
+
+    The columns are the first `wanted` series. The member tests the condition, which may need the other series, too. All
+    pages come from this member, because only it has the reader. Before the first page, another member may be tried.
+    """
+
+    def __init__(
+        self, sources: "Sources", series: Sequence[KnownSeries], wanted: int, test: Predicate | None, limit: int | None
+    ) -> None:
+        self.data_types: DataTypes = tuple([each.data_type for each in series[:wanted]])
+        self._sources = sources
+        context, me, group = sources.context, sources.node.context.me.identifier, series[0].group
+        asked, count = [(each.path, each.data_type) for each in series], batch_rows(limit)
+        self._request = RowsRequest(group, context.consistency, 0, asked, wanted, test, limit, count, me, context.id)
+        self._open: tuple[Node, int] | None = None
+        self._has_begun = False
+
+    async def next_rows(self) -> Rows:
+        """The next rows; none at the end."""
+        node, context, request = self._sources.node, self._sources.context, self._request
+        if not self._has_begun:
+            self._has_begun = True
+            return self._taken(*await node.ask_remote_member(self._sources.open_reader, request, context))
+        while self._open is not None:
+            context.check()
+            member, reader = self._open
+            page = await node.calls.next_rows(member, request.group, reader, request.max_rows, context.left_ms)
+            if len(rows := self._taken(member, page)):
+                return rows
+        return empty_rows(self.data_types)
+
+    def close(self) -> None:
+        """Ask for no more pages. `Sources.close` closes the reader on the other node."""
+        self._open = None
+
+    def _taken(self, member: Node, page: RowsPage) -> Rows:
+        """Unpack the rows of a page, and keep the reader of the next page."""
+        self._open = None if page.reader is None else (member, page.reader)
+        return unpacked_rows(page.rows, self.data_types)
+
+
+class Sources:
+    """Opens the series of one query and looks up their last points."""
+
+    def __init__(self, node: NodeParts, context: QueryContext, members: LocalMembers) -> None:
+        self.node = node
+        self.context = context
+        self.members = members
+        self._asked: set[tuple[GroupId, Node]] = set()
+        """The members on other nodes that may have a reader of this query open."""
+
+    def is_local(self, group: GroupId) -> bool:
+        """True if the query reads the series of a data group on this node."""
+        return self.members.find(group) is not None
+
+    async def open_reader(self, member: Node, request: RowsRequest) -> RowsPage:
+        """Open a reader on another node. Returns its first page."""
+        was_asked = (request.group, member) in self._asked
+        self._asked.add((request.group, member))
+        page = await self.node.calls.open_rows(member, request)
+        if page.reader is None and not was_asked:
+            # The first page has all rows, so the member keeps no reader open.
+            self._asked.discard((request.group, member))
+        return page
+
+    def read(self, series: KnownSeries, condition: Filter | None) -> SeriesReader:
+        """Open a series of this node."""
+        member = self._member(series.group)
+        reader = member.store.open_series(series.path, condition)
+        try:
+            check_held(member, slots_here(self.node, member, series.path))
+        except SlotMoving:
+            reader.close()
+            raise
+        if reader.data_type is series.data_type:
+            return reader
+        reader.close()
+        check_not_widened(series.path, series.data_type, reader.data_type)
+        # The series was deleted after it was found. One of another type is a new series with the same name.
+        return SeriesReader(None, [], None)
+
+    def open_devices(self, by_group: Mapping[GroupId, Collection[str]], count: int) -> list[DatabaseReader]:
+        """Open devices of local data groups, to read `count` series.
+
+        Devices whose series were deleted have no reader.
+        """
+        found: list[DatabaseReader] = []
+        try:
+            for group, devices in by_group.items():
+                found += open_held_devices(self.node, self._member(group), devices, count)
+        except BaseException:
+            for reader in found:
+                reader.close()
+            raise
+        return found
+
+    def can_search_last_points(self, group: GroupId) -> bool:
+        return self.is_local(group) or supports(self.node.cluster.state.format, Feature.DEVICE_SCANS)
+
+    async def find_last_points(
+        self, group: GroupId, points: LastPoints, wanted: Positions, first: int, last: int
+    ) -> None:
+        """Find the last points between two times of the series at some positions, which lie in one data group."""
+        if self.is_local(group):
+            open_devices = partial(open_held_devices, self.node, self._member(group))
+            LastPointSearch(points, open_devices, first, last, self.context.check).run(wanted)
+            return
+        while len(wanted):
+            request = LastPointsRequest(group, self.context.consistency, 0, points.series.take(wanted), first, last)
+            _, found = await self.node.ask_remote_member(self.node.calls.last_points, request, self.context)
+            points.put(wanted[: len(found.series)], found)
+            wanted = wanted[len(found.series) :]
+
+    def last_point(self, series: KnownSeries, first: int, last: int) -> tuple[int, Value] | None:
+        """The last point of a series of this node between two times, both included."""
+        member = self._member(series.group)
+        found = member.store.last_point(series.path, series.data_type, first, last)
+        check_held(member, slots_here(self.node, member, series.path))
+        return found
+
+    def close(self) -> None:
+        """Close the readers on other nodes."""
+        asked, self._asked = self._asked, set()
+        for group, member in sorted(asked, key=lambda pair: (pair[0], pair[1].identifier)):
+            self.node.calls.end_query(member, group, self.context.id)
+
+    def _member(self, group: GroupId) -> DataGroupMember:
+        member = self.members.find(group)
+        if member is None:
+            raise SlotMoving(f"this node gave up its replica of the data group of header {group} during the query")
+        return member

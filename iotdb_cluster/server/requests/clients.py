@@ -1,0 +1,133 @@
+"""Logins, statements and writes: the part that all client interfaces share."""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import cast
+
+import numpy as np
+
+from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.errors import NotReady, RequestError
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.ingest.layout import RowBlocks, with_exact_texts
+from iotdb_cluster.server.requests.ingest.parts import region_numbers
+from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
+from iotdb_cluster.server.requests.logins import Logins
+from iotdb_cluster.server.requests.permissions import Permissions, permitted_rows
+from iotdb_cluster.server.requests.refusals import record_causes
+from iotdb_cluster.server.requests.sessions import Caller, Session, Sessions
+from iotdb_cluster.server.requests.statements.executor import Statements
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql.rules import rules_at_login
+from iotdb_cluster.types.block import database_runs
+from iotdb_cluster.types.dialect import SQL, WAIT_MAX, ClientProtocol
+from iotdb_cluster.types.gateway_proof import forwarded_address
+from iotdb_cluster.types.identity import GroupId, host_of
+from iotdb_cluster.types.refused_writes import REPORTS_REFUSALS
+from iotdb_cluster.types.time_zones import normalised
+
+Address = tuple[str, int]
+
+_MILLISECONDS = re.compile("[0-9]{1,12}")
+
+
+class Clients:
+    """One object serves all clients of a node. Thread-safe."""
+
+    def __init__(self, node: NodeParts, writes: Writes, own: OwnNode, gateway_key: str = "") -> None:
+        """Only a gateway with `gateway_key` may name the address of its client."""
+        self._gateway_key = gateway_key
+        self._own = own
+        self.node = node
+        self.writes = writes
+        settings = node.context.settings
+        self.sessions = Sessions(
+            node.context.clock,
+            accounts=lambda: node.cluster.state.accounts,
+            time_zone=normalised(settings.time_zone),
+            idle_ms=settings.session_idle_ms,
+        )
+        self.statements = Statements(node, writes, self.sessions)
+        self._logins = Logins(node.context, node.cluster, node.group_client)
+        self._knows_accounts = False
+        """True once this node has caught up with the meta group. Before, it may not know a new password."""
+
+    async def log_in(
+        self,
+        caller: Caller,
+        username: str | None,
+        password: str | None,
+        configuration: Mapping[str, str],
+        protocol: ClientProtocol,
+    ) -> Session:
+        """Open a session; raises `WrongLogin`."""
+        await self._learn_accounts()
+        address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
+        login = await self._logins.check(address, username or "", password or "")
+        session = self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
+        session.reports_refusals = REPORTS_REFUSALS in configuration
+        wait_ms = configuration.get(WAIT_MAX, "")
+        if _MILLISECONDS.fullmatch(wait_ms) and (ticket := self.node.context.admission.ticket):
+            ticket.wait_max_s = int(wait_ms) / 1000
+        return session
+
+    def report_refusal(self, session: Session, causes: Sequence[str], forwarded: Mapping[str, str]) -> None:
+        """Record a request that a gateway has refused. Other callers cannot name another address than their own."""
+        address = forwarded_address(forwarded, self._gateway_key) or session.login.address
+        record_causes(self.node, session, address, list(causes))
+
+    async def has_default_password(self, caller: Caller) -> bool:
+        """True if `root` can log in with the password `root`."""
+        await self._learn_accounts()
+        return self._logins.has_default_password(host_of(caller.name))
+
+    async def _learn_accounts(self) -> None:
+        cluster = self.node.cluster
+        if not self._knows_accounts:
+            if cluster.state.table is None and self._own.waits_for:
+                waits_for = " and ".join(self._own.waits_for)
+                raise NotReady(f"this node has no cluster yet: it waits for {waits_for}")
+            cluster.ready_state()
+            deadline = self.node.context.write_deadline()
+            await cluster.catch_up(deadline)
+            await cluster.wait_until_set_up(self.node.context.clock, deadline)
+            self._knows_accounts = True
+
+    async def insert_rows(self, rows: RowBlocks, session: Session) -> dict[int, RequestError]:
+        """Write the rows that the user may write. Returns the errors of the others, and of values that did not fit."""
+        rows = with_exact_texts(rows, session.rules, self.node.cluster.state.format)
+        permitted = permitted_rows(with_likely_times(rows, self.node.precision), Permissions(self.node, session))
+        return await self.writes.of(session).insert_rows(permitted, self.node.context.write_deadline())
+
+    def other_leaders(self, rows: RowBlocks) -> list[Address | None]:
+        """The node where the next write to a device is faster, for each written part of a request. None: this node."""
+        state, table = self.node.cluster.ready_state(), self.node.cluster.ready_table()
+        if rows.count == 1 and len(rows.blocks) == 1:
+            # A row or a tablet has one device. Arrays would take longer than the rest of its routing.
+            device = rows.blocks[0].block.devices[0]
+            database = state.database_of(device)
+            return [None if database is None else self._other_leader(table.region_of(database, device).group)]
+        leaders_by_database: dict[str, list[Address | None]] = {}
+        found = np.full(rows.count, None)
+        for each in rows.blocks:
+            devices = each.block.devices
+            for database, low, high in database_runs(devices, state.database_of):
+                if database is None:
+                    continue
+                if database not in leaders_by_database:
+                    regions = table.regions_of(database)
+                    leaders_by_database[database] = [self._other_leader(region.group) for region in regions]
+                leaders = leaders_by_database[database]
+                if any(leaders):
+                    numbers = np.frombuffer(region_numbers(table, database, devices[low:high]), np.uint8)
+                    positions, counts = each.rows_of_devices(low, high)
+                    found[positions] = np.fromiter(leaders, object)[numbers.repeat(counts)]
+        return cast(list[Address | None], found.tolist())
+
+    def _other_leader(self, group: GroupId) -> Address | None:
+        """The client address of the node that took the last write to a data group. None if it was this node."""
+        leader, context = self.node.group_client.last_leader(group), self.node.context
+        if leader is None or leader == context.me.identifier:
+            return None
+        node, port = context.address_book.find(leader), context.address_book.client_port_of(leader)
+        return None if node is None or port is None else (node.ip, port)

@@ -1,0 +1,187 @@
+"""Expires the databases that continuous queries or pipes read (docs/internals/retention.md, "Expiry that waits").
+
+The data groups of such a database delete only what the meta log allows. One round has four steps:
+
+1. The groups refuse clients' writes of expired points. So no new work arises before the expiry.
+2. The groups confirm that they have reported their earlier changes. So the meta group knows all pending windows.
+3. An entry of the meta log allows the deletion up to the first pending window, and records the wait or the loss.
+4. The groups delete.
+
+Any node may run a round at any time. An entry that was planned from an outdated state has no effect.
+"""
+
+from dataclasses import dataclass, replace
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.retention.expiry import expire_plan, expiry_in, expiry_of, has_ttl, is_disk_low
+from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import ExpiryAllowed
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import ChangeRunning, RequestError
+from iotdb_cluster.pending import gather, pause
+from iotdb_cluster.server.requests.regions import send_expiry, to_database
+from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
+from iotdb_cluster.types.plans import CheckReportedPlan
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.ttl_rules import expired_for
+
+log = structlog.get_logger()
+
+REPORT_WAIT_MS = 4_000
+"""A statement waits so long for the reports of the data groups, which come once a second."""
+_ASK_AGAIN_MS = 100
+_ATTEMPTS = 5
+"""An entry is planned again so often if the state has changed meanwhile."""
+
+
+@dataclass(slots=True)
+class _Refusal:
+    """The times to live and the time by which a round has told the data groups to refuse writes."""
+
+    database: str
+    ttls: Ttls | None = None
+    """None until the groups were told."""
+    time_ns: int = 0
+
+
+class GuardedExpiries:
+    """Thread-safe. All methods need `Feature.WAITING_EXPIRY`."""
+
+    def __init__(self, context: Context, cluster: ClusterView, group_client: GroupClient) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._group_client = group_client
+
+    async def guard(self, database: str, deadline: Deadline) -> None:
+        """Begin to guard a database that a query or pipe reads, and record what its time to live has deleted."""
+        for attempts_left in reversed(range(_ATTEMPTS)):
+            state = await self._fresh_state(deadline)
+            is_guarded = state.continuous_queries.guard_of(database) is not None
+            if is_guarded or not state.is_read(database) or database not in state.databases:
+                return
+            time_ns = await self._time_ns(state, database)
+            if time_ns:
+                # The record must be exact, or a run would take the points before it for history that came later.
+                plan = expire_plan(state, database, expiry_of(state, time_ns))
+                await send_expiry(self._cluster, self._group_client, state, plan, deadline)
+            if await self._enter(ExpiryHolds(state, database, time_ns).first_step(), deadline, attempts_left):
+                return
+
+    async def expire(self, database: str, deadline: Deadline, patience: Deadline | None = None) -> None:
+        """Run one round. This node knows its entry afterwards.
+
+        Until `patience`, it waits for reports and for queries. So work of a second or two causes no waiting expiry.
+        """
+        await self.guard(database, deadline)
+        refusal = _Refusal(database)
+        for attempts_left in reversed(range(_ATTEMPTS)):
+            step = await self._plan(refusal, deadline, patience or Deadline(0))
+            if step is None:
+                return
+            if await self._enter(step, deadline, attempts_left):
+                for loss in step.losses:
+                    log.warning("expired_before_computed", query=loss.owner, database=database)
+                break
+        await self._tell_groups(await self._fresh_state(deadline), refusal, deadline)
+
+    async def has_reported(self, database: str, until: int, deadline: Deadline) -> bool:
+        """True if all data groups of a database have reported their changes up to a time."""
+        state, question = self._cluster.ready_state(), CheckReportedPlan(database, until)
+        try:
+            await to_database(self._cluster, self._group_client, state, database, question, deadline)
+        except ChangeRunning:  # `ChangesUnreported`, which has only its code if another node leads the group
+            return False
+        return True
+
+    def patience(self, deadline: Deadline) -> Deadline:
+        """How long a statement with this deadline waits for reports."""
+        clock = self._context.clock
+        return Deadline.after(clock, min(REPORT_WAIT_MS, deadline.left_ms(clock.now_ms()) // 2))
+
+    async def pause_for_reports(self) -> None:
+        await pause(Deadline.after(self._context.clock, _ASK_AGAIN_MS))
+
+    async def _plan(self, refusal: _Refusal, deadline: Deadline, patience: Deadline) -> ExpiryAllowed | None:
+        """The first two steps of a round, and the entry for the third. None if the database is not guarded."""
+        database = refusal.database
+        while True:
+            state = await self._fresh_state(deadline)
+            if state.continuous_queries.guard_of(database) is None:
+                return None
+            if state.ttls != refusal.ttls:
+                # An entry must not allow the deletion of points that clients can still write.
+                await self._tell_groups(state, refusal, deadline)
+                continue
+            holds = ExpiryHolds(state, database, refusal.time_ns)
+            is_last = patience.has_passed(self._context.clock.now_ms())
+            if is_last or not holds.is_held:
+                until = holds.must_know_until
+                knows_changes = until == LEAST_TIME or await self.has_reported(database, until, deadline)
+                if knows_changes or is_last:
+                    break
+            await self.pause_for_reports()
+        waits = holds.is_held or bool(holds.holding_pipes) or not knows_changes
+        return holds.step(
+            knows_changes=knows_changes,
+            max_wait_s=self._context.settings.ttl_max_wait_s,
+            interval_ms=self._context.settings.ttl_check_interval_ms,
+            is_disk_low=waits and await self._has_low_disk(state, database),
+        )
+
+    async def _enter(self, step: ExpiryAllowed, deadline: Deadline, attempts_left: int) -> bool:
+        """False if the entry was outdated, and may be planned again."""
+        try:
+            await self._group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+        except ChangeRunning:  # `PlanOutdated`, which has only its code if another node leads the meta group
+            if not attempts_left:
+                raise
+            return False
+        return True
+
+    async def _tell_groups(self, state: MetaState, refusal: _Refusal, deadline: Deadline) -> None:
+        """A round keeps its time unless a time to live changes, because a database without one has the time 0."""
+        if state.ttls != refusal.ttls:
+            refusal.ttls, refusal.time_ns = state.ttls, await self._time_ns(state, refusal.database)
+        await self._send_allowed(state, refusal.database, refusal.time_ns, deadline)
+
+    async def _send_allowed(self, state: MetaState, database: str, time_ns: int, deadline: Deadline) -> None:
+        """Tell the data groups what to refuse and what to delete. The index of the state orders such plans."""
+        guard = state.continuous_queries.guard_of(database)
+        refused = expiry_in(database, expiry_of(state, time_ns))
+        allowed = refused if guard is None else dict(guard.allowed)
+        deleted = {rule: min(expired_for(rule, allowed), expired_for(rule, refused)) for rule in (*refused, *allowed)}
+        limits = tuple(refused.items()) if has_ttl(state, database) else ()
+        plan = replace(expire_plan(state, database, deleted), number=state.applied, refused=limits)
+        await send_expiry(self._cluster, self._group_client, state, plan, deadline)
+
+    async def _fresh_state(self, deadline: Deadline) -> MetaState:
+        await self._cluster.catch_up(deadline)
+        return self._cluster.ready_state()
+
+    async def _time_ns(self, state: MetaState, database: str) -> int:
+        """The guarded time. Without a time to live it does not matter, and is 0."""
+        return await guarded_time_ns(self._context, self._cluster) if has_ttl(state, database) else 0
+
+    async def _has_low_disk(self, state: MetaState, database: str) -> bool:
+        """True if a replica of the database, of those that respond, is about to run out of disk space."""
+        regions = self._cluster.ready_table().regions_of(database)
+        replicas = {node.identifier: node for region in regions for node in state.members_of(NodeId(region.group))}
+        return any(await gather([self._is_disk_low_at(replicas[each]) for each in sorted(replicas)]))
+
+    async def _is_disk_low_at(self, node: Node) -> bool:
+        context = self._context
+        if node.identifier == context.me.identifier:
+            return is_disk_low(context)
+        try:
+            peer = await context.peers.introduce(node.ip, node.meta_port, context.settings.election_timeout_max_ms)
+        except RequestError:
+            return False
+        return bool(peer.is_disk_low)

@@ -1,0 +1,185 @@
+"""The reads of one run of a continuous query. The run finds its series once, and then reads lists of them."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from iotdb_cluster.server.query.aggregate.weighted import WeightedCall
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.functions.sql_types import SqlType
+from iotdb_cluster.server.query.functions.weighted import Formula, Weighted, with_path
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
+from iotdb_cluster.server.query.plan.planner import QueryPlanner
+from iotdb_cluster.server.query.plan.scopes import BoundQuery
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.selection import Catalog, KnownSeries
+from iotdb_cluster.server.requests.continuous.parts import PART_SERIES, RULES, kind_of_series
+from iotdb_cluster.server.requests.into.select_into import PAGE_BYTES, PAGE_ROWS, Piece, pieces_of
+from iotdb_cluster.server.requests.into.targets import Copy
+from iotdb_cluster.sql.continuous import CreateContinuousQuery
+from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time, paths_in
+from iotdb_cluster.sql.tree import Item, Query, TimeGroups
+from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.paths import ROOT, WILDCARD, split_series
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW
+
+
+class WindowReader:
+    def __init__(self, node: NodeParts, context: QueryContext, statement: CreateContinuousQuery) -> None:
+        self._context = context
+        self.assumptions = context.assumptions
+        self._planner = QueryPlanner(node, context, RULES)
+        self._statements = StatementCache()
+        """The parts of a run would displace the statements of clients from the cache of the node."""
+        self._schedule = statement.schedule
+        self._grouping = statement.query.grouping
+
+    async def catalog(self, patterns: Sequence[str]) -> Catalog:
+        self._context.begin_call()
+        return await self._planner.catalog.matching(list(dict.fromkeys(patterns)), RULES)
+
+    def bind(self, query: Query, catalog: Catalog, windows: range) -> BoundQuery:
+        """Limit a query to some windows, and bind it to these series."""
+        start, end = self._schedule.start_of(windows.start), self._schedule.end_of(windows.stop - 1)
+        if isinstance(query.grouping, TimeGroups):
+            query = replace(query, grouping=replace(query.grouping, start=start, end=end))
+        else:
+            query = _between(query, start, end)
+        return Binder(query, RULES, self._statements).bind(catalog)
+
+    async def pages(self, bound: BoundQuery) -> list[Rows]:
+        self._context.begin_call()
+        answer, pages, size_bytes = self._planner.answer(bound), [], 0
+        try:
+            while len(rows := await answer.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
+                pages.append(rows)
+                size_bytes += rows.size_bytes
+                self._context.track_memory(pages, size_bytes)
+                self._context.begin_call()
+        finally:
+            self._context.track_memory(pages, 0)
+            answer.close()
+        return pages
+
+    async def points(self, series: Sequence[KnownSeries], windows: range) -> dict[str, Points]:
+        """The points of series in some windows, by path."""
+        if self._grouping is not None:
+            # Results have the times of their windows, so their rows are dense.
+            return await self._read(Query((Item(Path(ANY_NODES)),), (ROOT,)), series, windows)
+        by_kind: dict[SqlType, list[KnownSeries]] = {}
+        for one in series:
+            by_kind.setdefault(kind_of_series(one), []).append(one)
+        found: dict[str, Points] = {}
+        for same_kind in by_kind.values():
+            found |= await self._read(
+                Query((Item(Path(WILDCARD)),), (ROOT + BELOW,), by_device=True), same_kind, windows
+            )
+        return found
+
+    async def times_with_points(self, series: Sequence[KnownSeries], windows: range, max_gap: int) -> dict[str, Times]:
+        """For each series, the starts of the windows in which it has points. Without GROUP BY, the times of these.
+
+        With a `max_gap`, the windows in which the value of an earlier point holds count, too.
+        """
+        if self._grouping is None:
+            return {path: points.times for path, points in (await self.points(series, windows)).items()}
+        query = _time_with_value(f"{max_gap}{self._context.precision}") if max_gap else _of_all("count")
+        counts = await self._read(replace(query, grouping=self._grouping), series, windows)
+        return {path: points.times[points.values != 0] for path, points in counts.items()}
+
+    async def first_times(
+        self, series: Sequence[KnownSeries], start: int | None = None, end: int | None = None
+    ) -> dict[str, int]:
+        """The time of the first point from `start` and before `end`, for the series that have one."""
+        return await self._times("min_time", series, start, end)
+
+    async def last_times(
+        self, series: Sequence[KnownSeries], end: int | None = None, start: int | None = None
+    ) -> dict[str, int]:
+        return await self._times("max_time", series, start, end)
+
+    async def first_readings(self, calls: Sequence[WeightedCall], start: int, end: int) -> list[int | None]:
+        """As `first_times`, for the points at which the argument of each call is not null."""
+        similar: dict[tuple[Formula, str], dict[str, KnownSeries]] = {}
+        for series, formula in calls if start < end else ():
+            name = WILDCARD if isinstance(formula.argument, Path) else split_series(series.path)[1]
+            similar.setdefault((formula, name), {})[series.path] = series
+        times: dict[tuple[Formula, str], int] = {}
+        for (formula, name), by_path in similar.items():
+            item = Item(Call("min_time", (with_path(formula.argument, Path(name)),), written="min_time"))
+            query = _between(Query((item,), (ROOT + BELOW,), by_device=True), start, end)
+            for path, points in (await self._read(query, list(by_path.values()), None)).items():
+                times[formula, path] = int(points.values[0])
+        return [times.get((formula, series.path)) for series, formula in calls]
+
+    async def _times(
+        self, function: str, series: Sequence[KnownSeries], start: int | None, end: int | None
+    ) -> dict[str, int]:
+        found = await self._read(_between(_of_all(function), start, end), series, None)
+        return {path: int(points.values[0]) for path, points in found.items()}
+
+    async def _read(self, query: Query, series: Sequence[KnownSeries], windows: range | None) -> dict[str, Points]:
+        """The values of a query with one pattern, as if that matched just these series."""
+        (pattern,) = Binder(query, RULES, self._statements).patterns
+        found: dict[str, Points] = {}
+        for low in range(0, len(series), PART_SERIES):
+            catalog = {pattern: series[low : low + PART_SERIES]}
+            bound = (
+                Binder(query, RULES, self._statements).bind(catalog)
+                if windows is None
+                else self.bind(query, catalog, windows)
+            )
+            columns = list(_columns_by_series(bound))
+            found |= points_by_target(pieces_of(rows, columns) for rows in await self.pages(bound))
+        return found
+
+
+def points_by_target(pages: Iterable[Sequence[Piece]]) -> dict[str, Points]:
+    """All values of some pages, for the targets that have any."""
+    parts: dict[str, list[Points]] = {}
+    for page in pages:
+        for copy, times, column in page:
+            if len(points := column.present(times)):
+                parts.setdefault(copy.path, []).append(points)
+    return {path: _joined(some) for path, some in parts.items()}
+
+
+def _joined(parts: Sequence[Points]) -> Points:
+    if len(parts) == 1:
+        return parts[0]
+    return Points(np.concatenate([one.times for one in parts]), np.concatenate([one.values for one in parts]))
+
+
+def _columns_by_series(bound: BoundQuery) -> Iterator[Copy]:
+    """Each column of each scope, with the series that it is computed from in the place of a target."""
+    for scope in bound.scopes:
+        row_label = scope.labels[0] if scope.labels else None
+        for place, output in enumerate(scope.outputs, len(scope.labels)):
+            if output is not None:
+                yield Copy((), row_label, place, *split_series(paths_in(output)[0]))
+
+
+def _of_all(function: str) -> Query:
+    return Query((Item(Call(function, (Path(ANY_NODES),), written=function)),), (ROOT,))
+
+
+def _time_with_value(max_gap: str) -> Query:
+    """The time for which a value holds, in series of any type."""
+    has_value, options = Call("is not null", (Path(ANY_NODES),)), (("value", "true"), ("max_gap", max_gap))
+    return Query((Item(Call(Weighted.TIME_IN_STATE, (has_value,), options, Weighted.TIME_IN_STATE)),), (ROOT,))
+
+
+def _between(query: Query, start: int | None, end: int | None) -> Query:
+    terms: list[Expression] = [
+        Call(sign, (Time(), Constant(time, str(time))))
+        for sign, time in ((">=", start), ("<", end))
+        if time is not None
+    ]
+    if query.where is not None:
+        terms.append(query.where)
+    if not terms:
+        return query
+    return replace(query, where=terms[0] if len(terms) == 1 else Call("and", tuple(terms)))

@@ -1,0 +1,206 @@
+"""Decides for one target which results of a run are written, which stored ones are removed, and which are lost.
+
+A result must never be replaced by one from fewer points. So a stored result is *frozen* once its window has lost
+points by expiry. Later changes in such a window cannot be applied, and are reported as a loss.
+
+With time-weighted aggregates, the points of a window include the earlier one whose value holds in it.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.cluster.metagroup.continuous_query import EVERY_DEVICE, ContinuousQuery
+from iotdb_cluster.server.requests.into.targets import Copy
+from iotdb_cluster.sql.continuous import CreateContinuousQuery
+from iotdb_cluster.storage.columns.frames import Mask, Points
+from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.patterns import Pattern
+
+NO_TIMES: Times = np.empty(0, TIME)
+NO_POINTS = Points(NO_TIMES, NO_TIMES)
+
+
+class Expiry(NamedTuple):
+    """How far the sources and the target of a column have expired."""
+
+    of_sources: int
+    """Expiry may have deleted points of the sources up to this time."""
+    is_exact: bool
+    """The deletion has reached that time. So older points that exist were written afterwards."""
+    of_target: int
+    """Expiry may have deleted results up to this time."""
+    target_ttl: int
+    """The last time that the present time to live of the target covers."""
+    not_kept: int
+    """Results up to this time are not written: they have expired, and no other query waits for them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """What a run has read for one target. All times are starts of windows, or of rows without GROUP BY."""
+
+    copy: Copy
+    computed: Points
+    stored: Points
+    with_points: Times
+    """The windows in which the selected series have points."""
+    extent: tuple[int, int] | None
+    """The times of their first and their newest point. None if they have none, or the run does not need them."""
+    expiry: Expiry
+    cut: int
+    """Windows that begin up to this time may have lost points. It is later than the expiry if values hold."""
+
+
+class Decision(NamedTuple):
+    written: Times = NO_TIMES
+    removed: Times = NO_TIMES
+    lost: Times = NO_TIMES
+    has_frozen: bool = False
+    """Some windows have a frozen result, or cannot get one."""
+    has_revived: bool = False
+    """Some windows before the expiry get their first result."""
+
+
+class ResultRules:
+    """The rules for one run, which ends before the time `end`."""
+
+    def __init__(self, query: ContinuousQuery, statement: CreateContinuousQuery, end: int) -> None:
+        self._query = query
+        self._schedule = statement.schedule
+        self._has_windows = statement.query.grouping is not None
+        self._fills = statement.query.fill is not None
+        self._end = end
+        self._deletes = [span for span in query.backlog.taken if span.deleted and span.first < end]
+        self._late = self._in_windows(span for span in query.upkeep.late.taken if span.first < end)
+        self._creation_window = self._schedule.start_of(self._schedule.window_at(query.created))
+        self._reopened: dict[str, list[tuple[int, int]]] = {}
+        for device, first, last in query.upkeep.reopened:
+            self._reopened.setdefault(device, []).append((first, last))
+
+    @property
+    def has_changes(self) -> bool:
+        """True if points were written or deleted at the times of the run."""
+        return bool(self._late or self._deletes)
+
+    def is_late(self, times: Times) -> Mask:
+        """True for the windows in which points were written since they were last computed."""
+        return _within(times, self._late)
+
+    def deletes_of(self, copy: Copy) -> list[Span]:
+        return [span for span in self._deletes if any(map(Pattern.parse(span.deleted).matches, copy.reads))]
+
+    def first_cut_window(self, expired: int) -> int:
+        """The start of the first window that still has some of its time after an expiry."""
+        if not self._has_windows:
+            return expired + 1
+        window = self._schedule.window_at(expired - self._query.look_back)
+        while self._schedule.end_of(window) <= expired + 1:
+            window += 1
+        return self._schedule.start_of(window)
+
+    def decide(self, target: Target) -> Decision:
+        new, stored, expiry = self._valid_results(target), target.stored, target.expiry
+        is_kept = new.times > expiry.not_kept
+        if not len(stored) and (not len(new) or new.times[0] > target.cut):
+            return Decision(written=new.times[is_kept])
+
+        deletes = self.deletes_of(target.copy)
+        is_known, is_same = _compared(new, stored)
+        is_old, is_frozen = self.is_old(target, new.times), self.is_old(target, stored.times)
+        # A window without points keeps its result, which may be imported or stem from a source that was dropped.
+        may_change = _has(target.with_points, stored.times) | _within(stored.times, self._in_windows(deletes))
+        may_change &= ~is_frozen & (stored.times < self._end) & (stored.times > expiry.not_kept)
+        is_written = is_kept & np.where(is_known, ~is_same & _has(stored.times[may_change], new.times), ~is_old)
+        removed = stored.times[may_change & ~_has(new.times, stored.times)]
+        if not (is_old.any() or is_frozen.any()):
+            return Decision(new.times[is_written], removed)
+
+        lacks_result = is_old & ~is_known & is_kept
+        is_revived = lacks_result & self._may_revive(target, new.times)
+        is_refused = lacks_result & ~is_revived & _has(target.with_points, new.times)
+        # If results have expired too, a missing one does not prove that its window was empty.
+        may_have_had_result = new.times <= expiry.of_target
+        is_doubtful = is_revived & may_have_had_result & (new.times > expiry.target_ttl)
+        if target.cut > expiry.of_sources:
+            # A value that held just until the start of a window gave it no result. But its rise or line ends there.
+            is_doubtful |= is_revived & (new.times == target.cut)
+        outdated = self._outdated(target, stored.times[is_frozen], new.times[is_same], deletes)
+        lost = np.union1d(outdated, new.times[is_doubtful | (is_refused & ~may_have_had_result)])
+        has_frozen = bool(is_frozen.any() or is_refused.any())
+        return Decision(new.times[is_written | is_revived], removed, lost, has_frozen, bool(is_revived.any()))
+
+    def _valid_results(self, target: Target) -> Points:
+        """A window without points has no result, unless FILL gives it one."""
+        new = target.computed
+        if not self._has_windows or not len(new):
+            return new
+        is_valid = (
+            np.ones(len(new), np.bool_) if target.with_points is new.times else _has(target.with_points, new.times)
+        )
+        if self._fills:
+            is_valid |= new.times >= self._creation_window
+            if target.extent is not None:
+                is_valid |= _within(new.times, [target.extent])
+        elif target.copy.is_count:
+            is_valid &= new.values != 0
+        return new.where(is_valid)
+
+    def is_old(self, target: Target, times: Times) -> Mask:
+        """True for the windows that may have lost points by expiry."""
+        reopened = [*self._reopened.get(EVERY_DEVICE, ()), *self._reopened.get(target.copy.device, ())]
+        return (times <= target.cut) & ~_within(times, reopened)
+
+    def _may_revive(self, target: Target, times: Times) -> Mask:
+        """True for the old windows whose points were written after the expiry, if they have no result.
+
+        A window with the expiry in its middle may instead have lost its first points before the query saw it.
+        """
+        if not target.expiry.is_exact:
+            return np.zeros(len(times), np.bool_)
+        is_history = (times < self.first_cut_window(target.expiry.of_sources)) | self.is_late(times)
+        return is_history if target.extent is None else is_history | (times > target.extent[0])
+
+    def _outdated(self, target: Target, frozen: Times, unchanged: Times, deletes: Sequence[Span]) -> Times:
+        """The frozen results whose windows have changed."""
+        expired = target.expiry.of_sources
+        is_cut = frozen >= self.first_cut_window(expired)
+        is_unexpected = ~is_cut & ~_has(unchanged, frozen) & target.expiry.is_exact
+        has_new_points = _has(target.with_points, frozen) & (self.is_late(frozen) | is_unexpected)
+        # The spans reach beyond the deleted times by the longest gap.
+        of_kept_points = [span for span in deletes if span.last - self._query.reach.longest_gap > expired]
+        has_deletes = is_cut & _within(frozen, self._in_windows(of_kept_points))
+        return frozen[has_new_points | has_deletes]
+
+    def _in_windows(self, spans: Iterable[Span]) -> list[tuple[int, int]]:
+        """For each span, the range in which the windows that it touches begin."""
+        return [(self._schedule.start_of(self._schedule.window_at(span.first)), span.last) for span in spans]
+
+
+def _within(times: Times, ranges: Iterable[tuple[int, int]]) -> Mask:
+    found = np.zeros(len(times), np.bool_)
+    for first, last in ranges:
+        found |= (times >= first) & (times <= last)
+    return found
+
+
+def _has(ascending: Times, times: Times) -> Mask:
+    """True for the times that are among the ascending ones."""
+    if not len(ascending):
+        return np.zeros(len(times), np.bool_)
+    found: Mask = ascending[np.minimum(ascending.searchsorted(times), len(ascending) - 1)] == times
+    return found
+
+
+def _compared(new: Points, stored: Points) -> tuple[Mask, Mask]:
+    """For each new result: whether its window has a stored one, and whether that is equal."""
+    if not (len(new) and len(stored)):
+        return np.zeros(len(new), np.bool_), np.zeros(len(new), np.bool_)
+    at = np.minimum(stored.times.searchsorted(new.times), len(stored) - 1)
+    before, after = stored.values[at], new.values.astype(stored.values.dtype)
+    is_known = stored.times[at] == new.times
+    are_nan = (before != before) & (after != after)  # noqa: PLR0124
+    return is_known, is_known & ((before == after) | are_nan)

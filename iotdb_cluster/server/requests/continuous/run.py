@@ -1,0 +1,151 @@
+"""One run of a continuous query: chooses its windows, finds its series, and has their results updated."""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+import structlog
+
+from iotdb_cluster.cluster.controllers.retention.continuous_queries import RunResult
+from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
+from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.errors import TypeChanged
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.continuous.parts import patterns_of
+from iotdb_cluster.server.requests.continuous.reach import Neighbours
+from iotdb_cluster.server.requests.continuous.reads import WindowReader
+from iotdb_cluster.server.requests.continuous.targets import RunTargets, names_of
+from iotdb_cluster.server.requests.continuous.update import WindowUpdate, check_current
+from iotdb_cluster.server.requests.into.select_into import SelectInto
+from iotdb_cluster.server.requests.into.targets import Copy
+from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.sessions import Login, Session
+from iotdb_cluster.server.requests.widening import TypeChange, Widening
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.plans import ChangePropertiesPlan, PlanKind
+from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.schema import TAG
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, RESULT_WRITES
+
+log = structlog.get_logger()
+
+_CELLS_MAX = 1_000_000
+"""One run has about so many results. It covers at most a day, or an hour of rows without GROUP BY."""
+_TAG_CHANGES_MAX = 1_000
+"""One run brings the tags of so many existing targets up to date, since each takes an entry."""
+
+_NO_SERIES = "the last run found no series: check the paths in SELECT and FROM"
+
+
+class ContinuousQueryRun:
+    """One run, with the privileges that the creator of the query has now."""
+
+    def __init__(self, node: NodeParts, query: ContinuousQuery) -> None:
+        self._node = node
+        self._query = query
+        self._statement = statement_of(query, node.precision)
+        self._select, self._schedule = self._statement.query, self._statement.schedule
+        _check_privileges(node, query)
+        clock, settings = node.context.clock, node.context.settings
+        context = QueryContext(0, clock, settings, CONSISTENCY_STRONG, self._schedule.zone, node.precision)
+        # The windows have ended by the agreed time. A clock that is behind must not cut their last values short.
+        context.present = GREATEST_TIME
+        self._context = context
+        context.rise_gap = query.reach.rise_gap or node.precision.per_day
+        self._reader = WindowReader(node, context, self._statement)
+        self._writes = Writes(
+            node.context, node.cluster, node.group_client.guarded(partial(check_current, node, query))
+        )
+        can_wait = supports(node.cluster.state.format, Feature.WAITING_EXPIRY)
+        self._into = SelectInto(node, self._writes, context, RESULT_WRITES if can_wait else CURRENT_WRITES)
+
+    async def targets(self) -> RunTargets:
+        catalog = await self._reader.catalog([*patterns_of(self._select), *self._query.writes])
+        return RunTargets(self._query, self._select, catalog, self._reader, self._node.cluster.ready_state())
+
+    async def compute(self, pending: range) -> RunResult:
+        """Compute the first of the pending windows. If a source or target is widened meanwhile, begin again."""
+        while True:
+            try:
+                return await self._compute(pending)
+            except TypeChanged:
+                # The local members must have applied the change before the series are looked up again.
+                self._reader = WindowReader(self._node, self._context, self._statement)
+
+    async def _compute(self, pending: range) -> RunResult:
+        targets = await self.targets()
+        windows = await self._first_windows(pending, targets) if len(pending) > 1 else pending
+        parts = await targets.bind(windows or range(1))
+        if targets.too_narrow:
+            await self._widen(list(targets.too_narrow.values()))
+        copies = [copy for part in parts for copy in part.copies]
+        if not (copies or targets.left_out):
+            return RunResult(windows.stop, _NO_SERIES)
+        update = WindowUpdate(self._node, self._query, self._reader, self._into, self._writes, targets, windows)
+        while windows and parts:
+            parts += await update.compute(parts.pop())
+        if targets.left_out and all(copy.selected[0] in targets.left_out for copy in copies):
+            # Nothing goes on anyway. So the windows stay pending, and expiry waits for them.
+            raise ExpressionRefused(targets.describe_left_out())
+        await self._update_tags(copies, targets.known)
+        notes = await update.notes(copies, self._schedule.start_of(pending.start))
+        return RunResult(windows.stop, targets.describe_left_out(), notes)
+
+    async def _widen(self, changes: Sequence[TypeChange]) -> None:
+        """Raises `TypeChanged` if a target was widened. One with a result that would be rounded stays left out."""
+        if not supports(self._node.cluster.state.format, Feature.WIDENED_SERIES):
+            return
+        await check_current(self._node, self._query)
+        rounded = await Widening(self._node, changes).run(skips_rounded=True)
+        if widened := [change.path for change in changes if change.path not in rounded]:
+            log.info("continuous_query_widened_targets", name=self._query.name, targets=names_of(widened))
+            raise TypeChanged("the run has widened its targets")
+
+    async def _first_windows(self, pending: range, targets: RunTargets) -> range:
+        """Skip the windows before the next point, held value or result, and take as many as one run may have."""
+        schedule = self._schedule
+        start, end = schedule.start_of(pending.start), schedule.end_of(pending.stop - 1)
+        series = [*targets.selected, *targets.stored, *[targets.known[path] for path in targets.left_out]]
+        series = list({one.path: one for one in series}.values())
+        first = min((await self._reader.first_times(series, start, end)).values(), default=end)
+        neighbours = Neighbours(self._reader, self._query.reach, targets.known)
+        if first > start and await neighbours.any_holds_at(targets.selected, start):
+            first = start
+        if self._select.fill is not None and first > start:
+            first = min(first, await self._first_filled(targets.selected, start))
+        low = pending.stop if first >= end else schedule.window_at(first - self._query.look_back)
+        low = min(max(pending.start, low), pending.stop)
+        longest = self._node.precision.per_day // (24 if self._select.grouping is None else 1)
+        high = min(schedule.window_at(schedule.start_of(low) + longest), low + _CELLS_MAX // max(1, len(series)))
+        return range(low, min(max(high, low + 1), pending.stop))
+
+    async def _first_filled(self, sources: Sequence[KnownSeries], start: int) -> int:
+        """The first time from `start` on at which FILL may give a result without a point."""
+        earlier = await self._reader.last_times(sources, start)
+        later = await self._reader.first_times([one for one in sources if one.path in earlier], start)
+        return start if later else self._query.created
+
+    async def _update_tags(self, copies: Sequence[Copy], known: Mapping[str, KnownSeries]) -> None:
+        """Give existing targets the tags that their sources have got or changed since."""
+        plans: list[ChangePropertiesPlan] = []
+        for copy in copies:
+            if copy.props and copy.path in known:
+                before = known[copy.path].schema.props
+                after = dict(before) | {key: value for key, value in copy.props if key.startswith(TAG)}
+                if after != dict(before):
+                    plans.append(ChangePropertiesPlan(copy.path, before, tuple(sorted(after.items()))))
+        for plan in plans[:_TAG_CHANGES_MAX]:
+            deadline = self._node.context.write_deadline()
+            await self._writes.execute(PlanKind.CHANGE_PROPERTIES, plan.path, encode_plan(plan), deadline)
+
+
+def _check_privileges(node: NodeParts, query: ContinuousQuery) -> None:
+    login = Login(query.user, query.identity, "")
+    permissions = Permissions(node, Session(0, login, query.time_zone, CURRENT))
+    permissions.require(READ_TIMESERIES, query.reads)
+    permissions.require(INSERT_TIMESERIES, query.writes)

@@ -1,0 +1,269 @@
+"""Computes some windows for the parts of a continuous query, and changes the stored results where they differ."""
+
+from collections.abc import Mapping, Sequence
+from functools import reduce
+
+import numpy as np
+
+from iotdb_cluster.cluster.controllers.retention.pending_windows import first_changed, first_needed, statement_of
+from iotdb_cluster.cluster.metagroup.continuous_queries import REOPENED_MAX
+from iotdb_cluster.cluster.metagroup.continuous_query import EVERY_DEVICE, ContinuousQuery, Reopened
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import RunNotes
+from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, ValueRefused
+from iotdb_cluster.server.query.functions.aggregates import AGGREGATES
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.continuous.counters import RunCounters
+from iotdb_cluster.server.requests.continuous.expiry import RunExpiry
+from iotdb_cluster.server.requests.continuous.reach import Neighbours
+from iotdb_cluster.server.requests.continuous.reads import WindowReader, points_by_target
+from iotdb_cluster.server.requests.continuous.results import NO_POINTS, NO_TIMES, Decision, Expiry, ResultRules, Target
+from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of
+from iotdb_cluster.server.requests.into.select_into import Piece, SelectInto, pieces_of
+from iotdb_cluster.server.requests.into.targets import Copy
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql.expressions import Call, parts_of
+from iotdb_cluster.storage.columns.frames import Column, Points
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.precision import LEAST_TIME
+
+_ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
+"""A write that is refused with one of these codes will be refused again, while other targets can be written."""
+
+
+class RunSuperseded(NoLeader):
+    """The meta log no longer waits for this run of a query, so the run must write nothing more."""
+
+
+class WindowUpdate:
+    """Updates the results of some windows part by part, and collects what the meta group has to know about that."""
+
+    def __init__(
+        self,
+        node: NodeParts,
+        query: ContinuousQuery,
+        reader: WindowReader,
+        into: SelectInto,
+        writes: Writes,
+        targets: RunTargets,
+        windows: range,
+    ) -> None:
+        self._node = node
+        self._query = query
+        self._reader = reader
+        self._into = into
+        self._writes = writes
+        self._targets = targets
+        self._windows = windows
+        statement = statement_of(query, node.precision)
+        self._select, self._schedule = statement.query, statement.schedule
+        self._start, self._end = self._schedule.start_of(windows.start), self._schedule.start_of(windows.stop)
+        self._rules = ResultRules(query, statement, self._end)
+        self._expiry = RunExpiry(node, query, self._start)
+        self._neighbours = Neighbours(reader, query.reach, targets.known)
+        self._counters = RunCounters(query, statement, reader, self._rules, targets.known, windows)
+        self._lost: dict[str, tuple[int, int]] = {}
+        """The first and the last lost window, by source."""
+        self._frozen_devices: set[str] = set()
+        self._revived_devices: set[str] = set()
+        self._gaps: list[Span] = []
+
+    async def compute(self, part: BoundPart) -> list[BoundPart]:
+        """Update the results of a part. If its values cannot be computed, return smaller parts to do instead."""
+        if not part.copies:
+            return []
+        try:
+            rows = await self._reader.pages(part.bound)
+        except ExpressionRefused as refusal:
+            return self._targets.divide(part, self._windows, refusal)
+        pages = [pieces_of(page.where(page.times < self._end), part.copies) for page in rows]
+        targets = await self._read_targets(part.copies, points_by_target(pages))
+        targets = await self._counters.with_cuts(part.bound, targets)
+        decisions = {target.copy.path: self._rules.decide(target) for target in targets}
+        for target in targets:
+            self._note(target.copy, decisions[target.copy.path])
+            await self._remove(target, decisions[target.copy.path].removed)
+        for page in pages:
+            await self._write([_only(piece, decisions[piece.copy.path].written) for piece in page], part)
+        if self._select.fill is not None and self._select.grouping is not None:
+            await self._find_gaps(targets)
+        self._gaps += await self._counters.distant_readings(targets)
+        if self._query.reach.line_gap and self._rules.has_changes:
+            await self._find_changed_lines(targets)
+        return []
+
+    async def notes(self, copies: Sequence[Copy], skipped_from: int) -> RunNotes:
+        """After all parts. The run has skipped the empty windows from `skipped_from` to its first one."""
+        losses = [*await self._losses_of_left_out(), *await self._losses_by_deletes(copies, skipped_from)]
+        if supports(self._node.cluster.state.format, Feature.METER_QUERIES):
+            losses += self._counters.losses()
+        if self._lost:
+            first, last = min(first for first, _ in self._lost.values()), max(last for _, last in self._lost.values())
+            first = min(first, first_changed(self._query, self._schedule, self._schedule.window_at(first)))
+            last = self._schedule.end_of(self._schedule.window_at(last)) - 1
+            losses.append(Loss(self._query.name, LossCause.PARTLY_EXPIRED, names_of(list(self._lost)), first, last))
+        devices = sorted(self._revived_devices - self._frozen_devices)
+        if devices and not (self._frozen_devices or self._targets.left_out):
+            devices = [EVERY_DEVICE]
+        reopened = tuple(Reopened(device, self._start, self._end - 1) for device in devices[:REOPENED_MAX])
+        return RunNotes(losses=tuple(losses), reopened=reopened, gaps=tuple(self._gaps))
+
+    # -- reading -----------------------------------------------------------------------------------------------------
+
+    async def _read_targets(self, copies: Sequence[Copy], computed: Mapping[str, Points]) -> list[Target]:
+        known, sources = self._targets.known, self._sources_of(copies)
+        stored = await self._reader.points([known[copy.path] for copy in copies if copy.path in known], self._windows)
+        with_points = None
+        if self._needs_points():
+            with_points = await self._reader.times_with_points(sources, self._windows, self._query.reach.max_gap)
+        await check_current(self._node, self._query)
+        expiries = await self._expiry.of(copies)
+        cuts = await self._neighbours.cuts(
+            copies, expiries, first_needed(self._query, self._schedule, self._windows.start)
+        )
+        firsts: dict[str, int] = {}
+        lasts: dict[str, int] = {}
+        if self._select.fill is not None or self._has_cut_window(expiries):
+            firsts, lasts = await self._reader.first_times(sources), await self._reader.last_times(sources)
+        targets: list[Target] = []
+        for copy in copies:
+            results = computed.get(copy.path, NO_POINTS)
+            times = results.times
+            if with_points is not None:
+                times = reduce(np.union1d, [with_points.get(path, NO_TIMES) for path in copy.selected])
+            known_times = [found[path] for found in (firsts, lasts) for path in copy.selected if path in found]
+            extent = (min(known_times), max(known_times)) if known_times else None
+            own = stored.get(copy.path, NO_POINTS)
+            targets.append(Target(copy, results, own, times, extent, expiries[copy.path], cuts[copy.path]))
+        return targets
+
+    def _sources_of(self, copies: Sequence[Copy]) -> list[KnownSeries]:
+        paths = dict.fromkeys(path for copy in copies for path in copy.selected)
+        return [self._targets.known[path] for path in paths]
+
+    def _needs_points(self) -> bool:
+        """True unless a window has a result exactly if it has points."""
+        select = self._select
+        calls = [part for item in select.items for part in parts_of(item.expression) if isinstance(part, Call)]
+        is_plain = all(call.name in AGGREGATES and not call.name.startswith("count") for call in calls)
+        return not is_plain or any(clause is not None for clause in (select.where, select.having, select.fill))
+
+    def _has_cut_window(self, expiries: Mapping[str, Expiry]) -> bool:
+        """True if the expiry of a source lies within one of the windows, or within the reach of a value before."""
+        earliest = self._start - self._query.reach.max_gap
+        times = {expiry.of_sources for expiry in expiries.values() if expiry.of_sources >= earliest}
+        return any(self._rules.first_cut_window(time) < self._end for time in times)
+
+    async def _find_gaps(self, targets: Sequence[Target]) -> None:
+        """A new point may be the first or the newest of its series. Then FILL has windows up to its neighbour."""
+        sources = self._sources_of([one.copy for one in targets if self._rules.is_late(one.with_points).any()])
+        before = min((await self._reader.last_times(sources, self._start)).values(), default=self._start)
+        after = max((await self._reader.first_times(sources, self._end)).values(), default=self._end)
+        if self._schedule.window_at(before) < self._windows.start - 1:
+            self._gaps.append(Span(before, self._start - 1))
+        if self._schedule.window_at(after) > self._windows.stop:
+            self._gaps.append(Span(self._end, after))
+
+    async def _find_changed_lines(self, targets: Sequence[Target]) -> None:
+        """If the first point from the start of the run on has changed, so has the line from the point before it."""
+        lines = await self._neighbours.lines_across([target.copy for target in targets], self._start)
+        earliest = self._start
+        for target in targets:
+            for start, end in (lines[path] for path in target.copy.reads if path in lines):
+                is_written = end is not None and end < self._end and self._rules.is_late(np.array([end]))[0]
+                if not (is_written or self._rules.deletes_of(target.copy)):
+                    continue
+                window = self._schedule.start_of(self._schedule.window_at(start - self._query.look_back))
+                earliest = min(earliest, window)
+                if window < self._start and self._rules.is_old(target, np.array([window]))[0]:
+                    self._note(target.copy, Decision(lost=np.array([window, self._start - 1])))
+        if earliest < self._start:
+            self._gaps.append(Span(earliest, self._start - 1))
+
+    # -- writing -----------------------------------------------------------------------------------------------------
+
+    async def _remove(self, target: Target, removed: Times) -> None:
+        """One DELETE for each run of neighbouring results."""
+        if not len(removed):
+            return
+        path, times = target.copy.path, target.stored.times
+        edges = np.flatnonzero(np.diff(np.isin(times, removed), prepend=False, append=False))
+        for low, high in edges.reshape(-1, 2):
+            deadline = self._node.context.write_deadline()
+            await self._writes.delete_points(
+                [path], int(times[high - 1]), deadline, first=int(times[low]), series=[path]
+            )
+
+    async def _write(self, pieces: Sequence[Piece], part: BoundPart) -> None:
+        for refused in await self._into.write(pieces, part.bound.distinct):
+            if not _is_about_one_target(refused.error):
+                raise refused.error
+            if len(refused.pieces) == 1:
+                self._targets.leave_out(refused.pieces[0].copy, refused.error)
+                continue
+            # One value may have refused the whole row of its device.
+            for piece in refused.pieces:
+                await self._write([piece], part)
+
+    # -- losses ------------------------------------------------------------------------------------------------------
+
+    def _note(self, copy: Copy, decision: Decision) -> None:
+        if len(decision.lost):
+            times = [int(decision.lost[0]), int(decision.lost[-1]), *self._lost.get(copy.selected[0], ())]
+            self._lost[copy.selected[0]] = min(times), max(times)
+        if decision.has_frozen:
+            self._frozen_devices.add(copy.device)
+        if decision.has_revived:
+            self._revived_devices.add(copy.device)
+
+    async def _losses_of_left_out(self) -> list[Loss]:
+        """A series that was left out has lost something only if it has points in the windows."""
+        series = [self._targets.known[path] for path in self._targets.left_out]
+        if not (series and self._windows):
+            return []
+        start = max(LEAST_TIME, self._start - self._query.reach.max_gap)
+        found = await self._reader.first_times(series, start, self._schedule.end_of(self._windows.stop - 1))
+        loss = Loss(self._query.name, LossCause.LEFT_OUT, names_of(list(found)), self._start, self._end - 1)
+        return [loss] if found else []
+
+    async def _losses_by_deletes(self, copies: Sequence[Copy], start: int) -> list[Loss]:
+        """A result that has expired cannot be removed. So the queries that have read it never hear of the DELETE."""
+        affected = [copy for copy in copies if self._rules.deletes_of(copy) and self._expiry.is_read(copy)]
+        expiries = await self._expiry.of(affected) if affected else {}
+        ranges: dict[str, list[tuple[int, int]]] = {}
+        for copy in affected:
+            expiry = expiries[copy.path]
+            existed_from = start if self._query.upkeep.reopened else max(start, expiry.of_sources + 1)
+            for span in self._rules.deletes_of(copy):
+                first = self._schedule.start_of(self._schedule.window_at(max(span.first, existed_from)))
+                last = min(span.last, self._end - 1, expiry.of_target)
+                if first <= last and existed_from <= span.last:
+                    ranges.setdefault(copy.path, []).append((first, last))
+        if not ranges:
+            return []
+        firsts, lasts = zip(*(one for some in ranges.values() for one in some), strict=True)
+        return [Loss(self._query.name, LossCause.PARTLY_EXPIRED, names_of(list(ranges)), min(firsts), max(lasts))]
+
+
+async def check_current(node: NodeParts, query: ContinuousQuery) -> None:
+    """Raise `RunSuperseded` unless the meta log still waits for this step of the query."""
+    await node.cluster.catch_up(node.context.write_deadline())
+    known = node.cluster.state.continuous_queries.find(query.name)
+    if known is None or known.step != query.step:
+        raise RunSuperseded("the query was dropped, or another leader has continued it")
+
+
+def _only(piece: Piece, written: Times) -> Piece:
+    """A piece with just these of its values. Equal results are not written again, since a write causes another run."""
+    if len(written) == len(piece.times) and written[0] == piece.times[0] and written[-1] == piece.times[-1]:
+        return piece
+    is_written = np.isin(piece.times, written) if len(written) else np.zeros(len(piece.times), np.bool_)
+    return piece._replace(column=Column(piece.column.values, is_written))
+
+
+def _is_about_one_target(error: RequestError) -> bool:
+    return isinstance(error, ValueRefused) or error.code in _ABOUT_ONE_TARGET

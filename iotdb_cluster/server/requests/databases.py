@@ -1,0 +1,217 @@
+"""Creates, spreads and drops databases, and sets their tag keys."""
+
+from collections.abc import Mapping, Sequence
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
+from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, encode_step
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import RulesAdded
+from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
+from iotdb_cluster.cluster.metagroup.placement import SPREAD_MAX_COUNT, Spread, placement_payload
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys, encode_path_keys
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown
+from iotdb_cluster.pending import pause
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests import old_drop
+from iotdb_cluster.storage.partition.placement import ALL_GROUPS
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.buckets import AUTO_GROUPS
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.generations import OLD_GENERATION
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.plans import SetStorageGroupPlan
+from iotdb_cluster.types.precision import LEAST_TIME
+
+
+class Databases:
+    """Thread-safe. Without `spreads`, a new database is spread only if its creator asks for that."""
+
+    def __init__(
+        self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._group_client = group_client
+        self._spreads = spreads
+
+    async def _to_meta_group(self, plans: Sequence[bytes], deadline: Deadline) -> None:
+        if not plans:
+            return
+        for outcome in await self._group_client.leader(META_GROUP, plans, deadline):
+            if outcome is not None:
+                raise outcome
+
+    # -- creating and spreading --------------------------------------------------------------------------------------
+
+    async def create(self, path: str, deadline: Deadline, limit: int | None = None) -> None:
+        """Create a database, spread over at most `limit` data groups; does nothing if it exists."""
+
+        async def attempt() -> None:
+            state, top = self._state_without_purge(path), ".".join(paths.nodes_of(path)[:2])
+            spread = await self._spread_of_new(path, limit, deadline)
+            is_marked = state.database_error(path) is None and self._would_separate(top)
+            marks = [_tag_keys_plan((top, ()))] if is_marked else []
+            await self._to_meta_group([*spread, *marks, encode_plan(SetStorageGroupPlan(path))], deadline)
+            if spread:
+                await self._cluster.catch_up(deadline)
+
+        await self._group_client.retry_while_moving(attempt, deadline)
+
+    async def begin_restore(self, step: RestoreBegun, limit: int | None, deadline: Deadline) -> None:
+        """Claim the path of a database that is to be restored. With a `limit`, it is spread even in one group."""
+
+        async def attempt() -> None:
+            self._state_without_purge(step.path)
+            # Only buckets keep a series and a device of the same path apart.
+            for plan in await self._spread_of_new(step.path, limit, deadline, needs_buckets=limit is not None):
+                await self._group_client.one(META_GROUP, plan, deadline)
+            await self._group_client.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
+
+        await self._group_client.retry_while_moving(attempt, deadline)
+
+    def _state_without_purge(self, path: str) -> MetaState:
+        """Raise `PurgeUnfinished` while a new database must wait. The meta log would say so, too, but with an entry."""
+        state = self._cluster.ready_state()
+        if (refusal := state.purge_error(path)) is not None:
+            raise refusal
+        return state
+
+    async def _spread_of_new(
+        self, path: str, limit: int | None, deadline: Deadline, *, needs_buckets: bool = False
+    ) -> list[bytes]:
+        """The plans, if any, that must come before a database is created. `needs_buckets`: even in one group."""
+        state, table = self._cluster.ready_state(), self._cluster.ready_table()
+        is_known = table.slot_map.is_spread(path)
+        if limit is None:
+            may_spread = self._spreads and supports(state.format, Feature.SPREAD_DATABASES)
+            has_room = is_known or len(table.slot_map.spread) < SPREAD_MAX_COUNT
+            limit = AUTO_GROUPS if may_spread and has_room and len(table.nodes) > table.replica_num else 1
+        if limit == AUTO_GROUPS and not supports(state.format, Feature.AUTO_GROUPS):
+            limit = ALL_GROUPS
+        if not (needs_buckets or is_known or limit != 1):
+            return []
+        plans = [self._spread_plan(Spread(path, limit, is_for_new=True))]
+        may_meet_leftover = not (is_known or supports(state.format, Feature.DATABASE_GENERATIONS))
+        if may_meet_leftover and await old_drop.has_leftover(self._cluster, self._group_client, path, deadline):
+            # That group takes rows of any device until it adopts the path, and then deletes those of other groups.
+            # So all buckets begin there.
+            plans.insert(0, self._spread_plan(Spread(path, 1, is_for_new=True)))
+        return plans
+
+    async def spread(self, path: str, limit: int, deadline: Deadline) -> None:
+        """Spread an existing database over at most `limit` data groups. Its points move in the background."""
+        await self._group_client.one(META_GROUP, self._spread_plan(Spread(path, limit, is_for_new=False)), deadline)
+        await self._cluster.catch_up(deadline)
+
+    def _spread_plan(self, step: Spread) -> bytes:
+        self._cluster.ready_state().require(
+            Feature.AUTO_GROUPS if step.limit == AUTO_GROUPS else Feature.SPREAD_DATABASES
+        )
+        return plan_of(placement_payload(step))
+
+    # -- dropping ----------------------------------------------------------------------------------------------------
+
+    async def drop(self, databases: Sequence[str], deadline: Deadline) -> None:
+        """Drop databases, each by one entry of the meta log. Returns when their data groups have deleted them.
+
+        A DROP that is repeated before that only waits. Raises `MetadataRefused` for a path that is not a database.
+        """
+        await self._cluster.catch_up(deadline)
+        state = self._cluster.ready_state()
+        if any(query.watches(path) for query in state.continuous_queries.queries for path in databases):
+            await self.record_expiry(deadline)
+        dropped = _generations_to_drop(state, databases)
+        if supports(state.format, Feature.DATABASE_GENERATIONS):
+            await self._to_meta_group([each.plan() for each in dropped], deadline)
+        else:
+            for path in databases:
+                await old_drop.drop_in_steps(self._cluster, self._group_client, path, deadline)
+        # The format may have risen during the steps. Then the meta log has recorded purges for them, too.
+        await self._wait_for_purges(dropped, deadline)
+
+    async def _wait_for_purges(self, dropped: Sequence[Dropped], deadline: Deadline) -> None:
+        """Until a group has purged, a node with an old meta log can still read and write the database there."""
+        try:
+            await self._cluster.catch_up(deadline)
+        except NoLeader as late:
+            raise OutcomeUnknown(f"the DROP is logged, but its end is not known: {late.message}") from late
+        while True:
+            news, state = self._cluster.news.upcoming(), self._cluster.ready_state()
+            unfinished = next((each for each in dropped if each in state.generations.purges), None)
+            if unfinished is None:
+                return
+            if deadline.has_passed(self._context.clock.now_ms()):
+                raise OutcomeUnknown(state.unfinished_purge(unfinished))
+            await pause(deadline, news)
+
+    # -- expiry ------------------------------------------------------------------------------------------------------
+
+    async def record_expiry(self, deadline: Deadline) -> None:
+        """Before a time to live ends. Continuous queries must not compute windows from what it has left of them."""
+        state = self._cluster.ready_state()
+        if state.ttls and supports(state.format, Feature.CONTINUOUS_QUERIES):
+            expired = expiry_of(state, await guarded_time_ns(self._context, self._cluster))
+            if supports(state.format, Feature.WAITING_EXPIRY):
+                expired = _of_unguarded_databases(state, expired)
+            await self._group_client.one(
+                META_GROUP, continuous_query_plan(RulesAdded(expired=tuple(expired.items()))), deadline
+            )
+
+    # -- tag keys ----------------------------------------------------------------------------------------------------
+
+    def separates_policies(self, database: str) -> bool:
+        """False for a database of a release in which all retention policies shared their series."""
+        return (database, 0) in self._cluster.ready_state().tag_keys.owners or self._would_separate(database)
+
+    def _would_separate(self, database: str) -> bool:
+        """True for a new database, unless a node of format 2 may still write to it by the old rule."""
+        state = self._cluster.ready_state()
+        return supports(state.format, Feature.PLANS_WITH_FORMAT) and not _has_database(state, database)
+
+    async def claim_tag_keys(self, claims: Sequence[PathKeys], deadline: Deadline) -> None:
+        """Give paths their tag keys, unless they have as many. This node knows all owners afterwards."""
+        owners = self._cluster.ready_state().tag_keys.owners
+        new: dict[tuple[str, int], bytes] = {}
+        for path, keys in claims:
+            if (path, len(keys)) not in owners:
+                new.setdefault((path, len(keys)), _tag_keys_plan((path, keys)))
+        await self._to_meta_group(list(new.values()), deadline)
+        await self._cluster.catch_up(deadline)
+
+
+def _of_unguarded_databases(state: MetaState, expired: Mapping[str, int]) -> dict[str, int]:
+    """The expired times of the databases that follow their time to live alone. The others have their own record."""
+    guarded = {guard.database for guard in state.continuous_queries.guarded}
+    found: dict[str, int] = {}
+    for database in state.databases:
+        times = {} if database in guarded else expiry_in(database, expired)
+        if any(time != LEAST_TIME for time in times.values()):
+            found |= times
+    return found
+
+
+def _generations_to_drop(state: MetaState, databases: Sequence[str]) -> list[Dropped]:
+    """For each path, the generation that lives, and those that are unknown or are being purged."""
+    ended = sorted(state.unknown_databases.found.union(state.generations.purges))
+    found: list[Dropped] = []
+    for path in databases:
+        living, others = state.generation_of(path), [one for one in ended if one.database == path]
+        if living is not None or not others:
+            found.append(Dropped(path, living or OLD_GENERATION))
+        found += others
+    return found
+
+
+def _has_database(state: MetaState, path: str) -> bool:
+    return state.database_of(path) is not None or bool(state.databases_below(path))
+
+
+def _tag_keys_plan(claim: PathKeys) -> bytes:
+    return plan_of(Payload(EntryKind.TAG_KEYS, encode_path_keys(claim)))

@@ -1,0 +1,94 @@
+"""Rows of INSERT statements of current clients: constants become values of their series."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from iotdb_cluster.errors import MetadataRefused
+from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.ingest.layout import RowColumn
+from iotdb_cluster.server.requests.ingest.typed_rows import TypedRow, column_for, packed_cells
+from iotdb_cluster.sql.expressions import Constant
+from iotdb_cluster.sql.statements import InsertRows
+from iotdb_cluster.storage.columns.values import advice_for_text, rounding_error
+from iotdb_cluster.types.datetimes import date_number
+from iotdb_cluster.types.paths import check_device, series_path, split_series
+from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
+
+_LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
+
+
+@dataclass(slots=True)
+class LiteralRows:
+    """Types the rows of INSERT statements, which count on the series that those before them create."""
+
+    now: int
+    kinds: dict[str, SqlType] = field(default_factory=dict)
+    names: dict[str, str] = field(default_factory=dict)
+    """The measurements that are meant by paths with an alias."""
+
+    async def read_types(self, statements: Sequence[InsertRows], finder: CatalogReader) -> None:
+        """Look up all series in some statements."""
+        series = {series_path(each.device, name) for each in statements for name in each.measurements}
+        for path, found in (await finder.named(sorted(series))).items():
+            for known in found:
+                self.kinds[known.path] = known.schema.logical_type or known.data_type
+                self.names[path] = split_series(known.path)[1]
+
+    def rows_of(self, statement: InsertRows) -> list[TypedRow]:
+        """The rows of a statement; raises what refuses it."""
+        device = statement.device
+        check_device(device)
+        columns: list[RowColumn] = []
+        cells: list[list[bytes | None]] = []
+        for written, constants in zip(statement.measurements, zip(*statement.rows, strict=True), strict=True):
+            given = [constant for constant in constants if constant.value is not None]
+            if not given:
+                continue
+            name = self.names.get(series_path(device, written), written)
+            if (path := series_path(device, name)) not in self.kinds:
+                self.kinds[path] = _type_of_new(given)
+            kind = self.kinds[path]
+            columns.append(column_for(name, kind, is_aligned=statement.aligned))
+            packed = iter(packed_cells([value_of(constant, kind, name) for constant in given], kind))
+            cells.append([None if constant.value is None else next(packed) for constant in constants])
+        rows: list[TypedRow] = []
+        for time, *row in zip(statement.times or [self.now] * len(statement.rows), *cells, strict=True):
+            own = tuple([column for column, value in zip(columns, row, strict=True) if value is not None])
+            rows.append(TypedRow(device, time, own, [value for value in row if value is not None]))
+        return rows
+
+
+def _type_of_new(constants: Sequence[Constant]) -> SqlType:
+    first = constants[0]
+    is_time = type(first.value) is int and not first.text.lstrip("-").isdecimal()
+    return DataType.INT64 if is_time else CURRENT_WRITES.type_of_new([each.value for each in constants])
+
+
+def value_of(constant: Constant, kind: SqlType, name: str) -> bool | int | float | bytes:
+    """A constant as a value of this type; raises 303 for one that cannot be one."""
+    value = constant.value
+    match kind, value:
+        case DataType.BOOLEAN, (bool() | 0 | 1):
+            return bool(value)
+        case ((DataType.INT32 | DataType.INT64 | LogicalType.TIMESTAMP), int()) if not isinstance(value, bool):
+            if -_LIMITS[kind] <= value < _LIMITS[kind]:
+                return value
+        case ((DataType.FLOAT | DataType.DOUBLE), (int() | float())) if not isinstance(value, bool):
+            if isinstance(value, int) and (error := rounding_error(str(value), stored_as(kind), name)):
+                raise error
+            return float(value)
+        case LogicalType.DATE, str():
+            with suppress(ValueError):
+                return date_number(value)
+        case LogicalType.BLOB, (str() | bytes()):
+            return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
+        case _ if kind in STRING_TYPES and value is not None:
+            return (value if isinstance(value, str) else constant.text).encode("utf-8", "surrogateescape")
+    advice = advice_for_text(constant.text, kind) if isinstance(kind, DataType) else ""
+    raise MetadataRefused(
+        f"Fail to insert measurements [{name}] caused by "
+        f"[data type is not consistent, input {constant.text[:60]}, registered {kind.name}]{advice}"
+    )

@@ -1,0 +1,158 @@
+"""Divides blocks among the data groups of their devices, without a Python loop over devices."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import chain, islice
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.protocol.payloads.blocks import encode_block, encode_block_list
+from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.moves import in_slots
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock
+from iotdb_cluster.storage.columns.blocks import Positions
+from iotdb_cluster.storage.partition.table import PartitionTable, Region
+from iotdb_cluster.types.block import Block, are_inside
+from iotdb_cluster.types.buckets import buckets_of
+from iotdb_cluster.types.generations import named
+from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.paths import ROOT
+
+_DEVICES_AT_ONCE = 64
+
+Places = Mapping[str, Sequence[int]]
+"""For each database, the ascending positions of its devices in a block."""
+
+
+class Part(NamedTuple):
+    """Rows that become one entry in the log of a data group, with all databases that they belong to.
+
+    A part names all slots of its regions. So a group takes all parts with the same device, or none of them.
+    """
+
+    group: GroupId
+    databases: Sequence[str]
+    slots: Sequence[Slot]
+    blocks: Sequence[PlacedBlock]
+
+    def plan(self, state: MetaState) -> bytes:
+        path = self.databases[0] if len(self.databases) == 1 else ROOT
+        blocks = [each.received or each.block for each in self.blocks]
+        plan = encode_block(path, blocks[0]) if len(blocks) == 1 else encode_block_list(path, blocks)
+        generations = named(map(state.generations.living.get, self.databases))
+        return in_slots(self.slots, of_generations(generations, plan))
+
+
+def common_database(state: MetaState, blocks: Sequence[Block]) -> str | None:
+    """The database that has all devices of some blocks, if there is one."""
+    database = state.database_of(blocks[0].devices[0])
+    return database if database and all(are_inside(block.devices, database) for block in blocks) else None
+
+
+def single_part(state: MetaState, table: PartitionTable, blocks: Sequence[PlacedBlock]) -> Part | None:
+    """The part with all blocks, if they lie in one database of one region. Most requests need no more routing."""
+    database = common_database(state, [each.block for each in blocks])
+    if database is None or len(regions := table.regions_of(database)) > 1:
+        return None
+    return Part(regions[0].group, (database,), regions[0].slots, blocks)
+
+
+def region_numbers(table: PartitionTable, database: str, devices: Sequence[str]) -> bytes:
+    """For each device of a database, the position of its region in `table.regions_of(database)`."""
+    regions = table.regions_of(database)
+    if len(regions) == 1:
+        return bytes(len(devices))
+    return buckets_of(devices).translate(_numbers_by_bucket(regions, table.slot_map.slots_of(database).start))
+
+
+def groups_of(table: PartitionTable, database: str, blocks: Sequence[Block]) -> frozenset[GroupId]:
+    """The data groups that have the devices of some blocks of a database."""
+    regions = table.regions_of(database)
+    numbers = {0} if len(regions) == 1 else set()
+    devices = chain.from_iterable([block.devices for block in blocks])
+    # The first few devices of a large request usually need all groups. Then the others need not be hashed.
+    while len(numbers) < len(regions) and (some := list(islice(devices, _DEVICES_AT_ONCE))):
+        numbers.update(region_numbers(table, database, some))
+    return frozenset([regions[number].group for number in numbers])
+
+
+@lru_cache(256)
+def _numbers_by_bucket(regions: tuple[Region, ...], first_slot: Slot) -> bytes:
+    """A table for `bytes.translate`, from a bucket to the position of its region."""
+    numbers = bytearray(256)
+    for number, region in enumerate(regions):
+        for slot in region.slots:
+            numbers[slot - first_slot] = number
+    return bytes(numbers)
+
+
+@dataclass(slots=True)
+class _Share:
+    """The devices of a block that go into one part."""
+
+    group: GroupId
+    databases: list[str] = field(default_factory=list)
+    slots: list[Slot] = field(default_factory=list)
+    places: list[Positions] = field(default_factory=list)
+    """The positions of the devices of each database."""
+
+    @property
+    def sorted_places(self) -> Positions:
+        return self.places[0] if len(self.places) == 1 else np.sort(np.concatenate(self.places))
+
+
+def parts_of(given: PlacedBlock, places: Places, table: PartitionTable, *, may_span: bool) -> list[Part]:
+    """Divide a block into a part for each region. With `may_span`, the regions of one data group share a part."""
+    devices = given.block.devices
+    if len(places) == 1:
+        ((database, own),) = places.items()
+        regions = table.regions_of(database)
+        if len(own) == len(devices) and (len(regions) == 1 or len(devices) == 1):
+            region = regions[region_numbers(table, database, devices[:1])[0]]
+            return [Part(region.group, (database,), region.slots, (given,))]
+    shares: dict[tuple[GroupId, str], _Share] = {}
+    for database, own in places.items():
+        for region, members in _by_region(table, database, devices, own):
+            share = shares.setdefault((region.group, ROOT if may_span else database), _Share(region.group))
+            share.databases.append(database)
+            share.slots += region.slots
+            share.places.append(members)
+    blocks = given.divided([share.sorted_places for share in shares.values()])
+    return [
+        Part(share.group, share.databases, share.slots, (block,))
+        for share, block in zip(shares.values(), blocks, strict=True)
+    ]
+
+
+def _by_region(
+    table: PartitionTable, database: str, devices: Sequence[str], places: Sequence[int]
+) -> Iterator[tuple[Region, Positions]]:
+    """Divide the positions of some devices of a database by region. Regions without a device are left out."""
+    if len(places) == len(devices):
+        positions = np.arange(len(devices))
+    else:
+        positions, devices = np.array(places, np.intp), list(map(devices.__getitem__, places))
+    numbers = region_numbers(table, database, devices)
+    for number, region in enumerate(table.regions_of(database)):
+        if number in numbers:
+            yield region, positions[np.frombuffer(numbers, np.uint8) == number]
+
+
+def one_for_each_group(parts: Sequence[Part]) -> list[Part]:
+    """Combine the parts of each data group. Their blocks keep their order."""
+    combined: list[Part] = []
+    for group, own in by_group(parts).items():
+        databases = dict.fromkeys(chain.from_iterable([part.databases for part in own]))
+        slots = set[Slot]().union(*{tuple(part.slots) for part in own})
+        combined.append(Part(group, tuple(databases), sorted(slots), [each for part in own for each in part.blocks]))
+    return combined
+
+
+def by_group(parts: Sequence[Part]) -> dict[GroupId, list[Part]]:
+    found: dict[GroupId, list[Part]] = {}
+    for part in parts:
+        found.setdefault(part.group, []).append(part)
+    return found

@@ -1,0 +1,250 @@
+"""Brings rows to the data groups of their devices, and creates the databases that they need."""
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.planning import check_first
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.errors import (
+    BlockMustBeSplit,
+    PathIllegal,
+    PathNotFound,
+    RequestError,
+    RowsNotWritten,
+    SlotMoving,
+    StorageGroupUnknown,
+)
+from iotdb_cluster.pending import gather
+from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.moves import in_slots
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refused, RowBlocks, share_devices
+from iotdb_cluster.server.requests.ingest.parts import Part, Places, by_group, one_for_each_group, parts_of, single_part
+from iotdb_cluster.server.requests.ingest.ttl_refusals import with_ttl
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.block import are_inside, database_runs
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.plans import BlockPlan
+
+_UNKNOWN_ROUNDS_MAX = 3
+"""Rows are routed again so often if a group does not know their database: after a DROP, or to divide a block."""
+
+
+@dataclass(slots=True)
+class _Insert:
+    """The progress of one request through its attempts."""
+
+    unsent: Sequence[PlacedBlock]
+    """The rows that have had no effect so far, and are not refused."""
+    refused: Refused
+    deadline: Deadline
+    is_first_attempt: bool = True
+    unknown_rounds: int = 0
+    """The attempts in which a group did not know a database."""
+
+    def refuse(self, blocks: Iterable[PlacedBlock], error: RequestError) -> None:
+        for each in blocks:
+            self.refused |= dict.fromkeys(each.rows.tolist(), error)
+
+    def may_repeat(self, outcome: Outcome) -> bool:
+        """True if a part with this outcome had no effect, and is routed again."""
+        if isinstance(outcome, StorageGroupUnknown):
+            return self.unknown_rounds <= _UNKNOWN_ROUNDS_MAX
+        return isinstance(outcome, SlotMoving)
+
+
+class Router:
+    """Thread-safe."""
+
+    def __init__(
+        self,
+        context: Context,
+        cluster: ClusterView,
+        group_client: GroupClient,
+        create_database: Callable[[str, Deadline], Awaitable[None]],
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._group_client = group_client
+        self._log_database = create_database
+
+    async def insert_plan(self, device: str, plan: bytes, deadline: Deadline) -> None:
+        """The shortcut for a row or tablet of 2020, which has one device and goes as it is. Raises what refuses it."""
+        try:
+            await self.to_device(device, plan, deadline, may_create=True)
+        except StorageGroupUnknown:
+            # It was deleted, and this node had not heard of that.
+            await self._cluster.catch_up(deadline)
+            await self.to_device(device, plan, deadline, may_create=True)
+        except RequestError as error:
+            state = self._cluster.ready_state()
+            refusal = with_ttl(error, state.database_of(device) or "", state)
+            raise refusal or error from error
+
+    async def to_device(self, device: str, plan: bytes, deadline: Deadline, *, may_create: bool) -> None:
+        """Bring a plan to the group of its device. With `may_create`, a missing database is created for it."""
+
+        async def attempt() -> None:
+            database = self._cluster.state.database_of(device)
+            if database is None:
+                database = await self.database_of(device, deadline, made_for=plan if may_create else None)
+            group, slots = self._cluster.ready_table().region_of(database, device)
+            generation = self._cluster.state.generations.living.get(database)
+            meant = of_generations((generation,), plan) if generation else plan
+            await self._group_client.one(group, in_slots(slots, meant), deadline)
+
+        await self._group_client.retry_while_moving(attempt, deadline)
+
+    async def insert(self, rows: RowBlocks, deadline: Deadline) -> Refused:
+        """Write the rows of a request. Returns the errors of the rows that were not written, by position.
+
+        This is the way in for every protocol. The columns have types, or are still strings, which the leader of the
+        group converts. The rows of a device take effect in their order. Missing databases and series are created, if
+        the settings allow it.
+        """
+        refused = {row: error for error, positions in rows.refusals for row in positions}
+        insert = _Insert(rows.blocks, refused, deadline)
+        try:
+            while insert.unsent:
+                await self._group_client.retry_while_moving(partial(self._attempt, insert), deadline)
+        except RequestError as failure:
+            insert.refuse(insert.unsent, failure)
+        return insert.refused
+
+    async def _attempt(self, insert: _Insert) -> None:
+        """Send the unsent rows once. Raises `SlotMoving` if some of them must wait for a move."""
+        answered = await self._send(await self._parts(insert), insert.deadline)
+        insert.unsent, insert.is_first_attempt = (), False
+        failed = [(part, outcome) for part, outcome in answered if outcome is not None]
+        if not failed:
+            return
+        unknown = [error for _, error in failed if isinstance(error, StorageGroupUnknown)]
+        if unknown:
+            insert.unknown_rounds += 1
+        unsent: list[PlacedBlock] = []
+        for part, error in failed:
+            if insert.may_repeat(error):
+                unsent += part.blocks
+            else:
+                self._refuse(insert, part, error)
+        insert.unsent = unsent
+        if not all(isinstance(error, BlockMustBeSplit) for error in unknown):
+            await self._cluster.catch_up(insert.deadline)
+        for _, error in failed:
+            if isinstance(error, SlotMoving):
+                raise error
+
+    def _refuse(self, insert: _Insert, part: Part, outcome: RequestError) -> None:
+        """Note the errors of the rows of a part."""
+        explained = with_ttl(outcome, part.databases[0], self._cluster.ready_state()) or outcome
+        if not isinstance(explained, RowsNotWritten):
+            insert.refuse(part.blocks, explained)
+            return
+        (placed,) = part.blocks  # A list of blocks is never written in part.
+        for error, positions in explained.refusals:
+            insert.refused |= dict.fromkeys(placed.rows[positions].tolist(), error)
+
+    async def database_of(self, path: str, deadline: Deadline, *, made_for: bytes | None) -> str:
+        """The database that contains `path`.
+
+        A missing one is created at level 2 for the plan `made_for`, unless that plan would be refused there. Without a
+        plan, `StorageGroupUnknown` is raised.
+        """
+        found = self._cluster.ready_state().database_of(path)
+        if found is None:
+            # It may have been created by another node, or by this one, before the entry was applied here. To create one
+            # at level 2 would then be refused for lying above it, and "unknown" would be wrong.
+            await self._cluster.catch_up(deadline)
+            found = self._cluster.ready_state().database_of(path)
+        if found is not None:
+            return found
+        if made_for is None:
+            raise StorageGroupUnknown(f"no database is a prefix of {path}")
+        return await self._create_database(path, made_for, deadline)
+
+    async def _create_database(self, path: str, plan: bytes, deadline: Deadline) -> str:
+        if not self._context.settings.enable_auto_create_schema:
+            raise PathNotFound(f"{path} does not exist and enable_auto_create_schema is off")
+        nodes = paths.nodes_of(path)
+        if len(nodes) < 2:
+            raise PathIllegal(f"{path} has no node below root to make a database of")
+        check_first(plan)
+        database = ".".join(nodes[:2])
+        await self._log_database(database, deadline)
+        if self._cluster.state.generation_of(database) is None:
+            await self._cluster.catch_up(deadline)  # Its plans must name its generation.
+        return database
+
+    async def _parts(self, insert: _Insert) -> list[Part]:
+        """Divide the unsent rows among the data groups. Rows that can have no database are refused."""
+        state = self._cluster.ready_state()
+        may_list = insert.is_first_attempt and supports(state.format, Feature.BLOCK_LISTS)
+        if may_list and (part := single_part(state, self._cluster.ready_table(), insert.unsent)):
+            return [part]
+        known_databases = state.databases
+        located: list[tuple[PlacedBlock, Places]] = []
+        for each in insert.unsent:
+            try:
+                located.append((each, await self._places(each, insert)))
+            except RequestError as refusal:
+                insert.refuse([each], refusal)
+        # One table for all blocks. Otherwise a later row of a device could be accepted, but not an earlier one.
+        state, table = self._cluster.ready_state(), self._cluster.ready_table()
+        # A part with several databases or blocks is written whole or not at all. So it gets only one attempt.
+        may_combine = insert.is_first_attempt and state.databases is known_databases
+        makes_lists = may_combine and len(located) > 1 and supports(state.format, Feature.BLOCK_LISTS)
+        may_span = may_combine and supports(state.format, Feature.MULTI_DATABASE_BLOCKS)
+        if may_span and not makes_lists:
+            # If such a part is sent again, it must not replace the rows of a later block.
+            may_span = not share_devices(insert.unsent)
+        parts = [part for each, places in located for part in parts_of(each, places, table, may_span=may_span)]
+        return one_for_each_group(parts) if makes_lists else parts
+
+    async def _places(self, given: PlacedBlock, insert: _Insert) -> Places:
+        """Find or create the databases of a block."""
+        state, devices = self._cluster.ready_state(), given.block.devices
+        database = state.database_of(devices[0])
+        if database is not None and are_inside(devices, database):
+            return {database: range(len(devices))}
+        runs = list(database_runs(devices, state.database_of))
+        if any(database is None for database, _, _ in runs):
+            # Another node may have created their databases. To create one above them would be refused.
+            await self._cluster.catch_up(insert.deadline)
+            runs = list(database_runs(devices, self._cluster.ready_state().database_of))
+        places: dict[str, list[int]] = {}
+        new: dict[str, list[int]] = {}
+        for database, low, high in runs:
+            if database is None:
+                new.setdefault(".".join(paths.nodes_of(devices[low])[:2]), []).append(low)
+            else:
+                places.setdefault(database, []).extend(range(low, high))
+        for path, members in new.items():
+            own = given.of_devices(members)
+            try:
+                plan = encode_plan(BlockPlan(path, own.block))
+                places[await self._create_database(path, plan, insert.deadline)] = members
+            except RequestError as refusal:
+                insert.refuse([own], refusal)
+        return places
+
+    async def _send(self, parts: Sequence[Part], deadline: Deadline) -> list[tuple[Part, Outcome]]:
+        """Write to all groups at once. The parts of a group travel together, so that its log is synced once."""
+        state = self._cluster.ready_state()
+        parts_by_group = by_group(parts)
+
+        async def send(group: GroupId, own: Sequence[Part]) -> list[tuple[Part, Outcome]]:
+            plans = [part.plan(state) for part in own]
+            try:
+                outcomes = await self._group_client.leader(group, plans, deadline, may_share=len(parts_by_group) == 1)
+            except RequestError as failure:
+                return [(part, failure) for part in own]
+            return list(zip(own, outcomes, strict=True))
+
+        answers = await gather([send(group, own) for group, own in parts_by_group.items()])
+        return [pair for answer in answers for pair in answer]

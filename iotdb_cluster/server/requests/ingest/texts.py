@@ -1,0 +1,100 @@
+"""Converts rows of texts from current clients to typed values. A new series gets the type that fits its text."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused, WrongType
+from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.ingest.layout import Refusals, RowBlocks, RowColumn
+from iotdb_cluster.server.requests.ingest.records import repeated_measurement
+from iotdb_cluster.server.requests.ingest.typed_rows import TypedRow, blocks_of_typed_rows, column_for, packed_cells
+from iotdb_cluster.storage.columns.values import Value, converted, rounding_error
+from iotdb_cluster.types.datetimes import date_number
+from iotdb_cluster.types.paths import series_path, stored_nodes, stored_path
+from iotdb_cluster.types.schema import DataType, LogicalType
+from iotdb_cluster.types.write_rules import BLOB_TEXT, CURRENT_WRITES
+
+
+async def blocks_of_texts(
+    devices: Sequence[str],
+    times: Sequence[int],
+    measurements: Sequence[Sequence[str]],
+    texts: Sequence[Sequence[str]],
+    finder: CatalogReader,
+    *,
+    is_aligned: bool,
+) -> RowBlocks:
+    """The rows of a request whose lists have the same length. A text that does not fit its series is refused alone."""
+    devices, names = list(map(stored_path, devices)), list(map(stored_nodes, measurements))
+    paths = [[series_path(device, name) for name in own] for device, own in zip(devices, names, strict=True)]
+    types = await _types_of(paths, texts, finder)
+    rows: list[TypedRow] = []
+    refusals: Refusals = []
+    for row, (device, time) in enumerate(zip(devices, times, strict=True)):
+        kinds = [types.get(path) for path in paths[row]]
+        cells = _typed_cells(names[row], kinds, texts[row], is_aligned=is_aligned)
+        rows.append(TypedRow(device, time, tuple(cells.columns), cells.values))
+        if cells.error is not None:
+            refusals.append((cells.error, [row]))
+    found = blocks_of_typed_rows(rows)
+    return RowBlocks(found.count, found.blocks, [*refusals, *found.refusals])
+
+
+class _Cells(NamedTuple):
+    """The values of a row that fit their series, and the error of the first one that does not."""
+
+    columns: Sequence[RowColumn]
+    values: Sequence[bytes]
+    error: RequestError | None
+
+
+def _typed_cells(
+    names: Sequence[str], kinds: Sequence[SqlType | None], texts: Sequence[str], *, is_aligned: bool
+) -> _Cells:
+    """Only a measurement without a string can lack a type."""
+    if len(names) != len(texts):
+        return _Cells((), (), MalformedInput(f"{len(names)} measurements and {len(texts)} values"))
+    columns: list[RowColumn] = []
+    values: list[bytes] = []
+    first_error: RequestError | None = None
+    for name, kind, text in zip(names, kinds, texts, strict=True):
+        assert kind is not None
+        try:
+            values += packed_cells([_value_of(text, kind, name)], kind)
+        except ValueRefused as error:
+            first_error = first_error or WrongType(error.message)
+        else:
+            columns.append(column_for(name, kind, is_aligned=is_aligned))
+    if repeated := repeated_measurement([column.name for column in columns]):
+        return _Cells((), (), repeated)
+    return _Cells(columns, values, first_error)
+
+
+async def _types_of(
+    paths: Sequence[Sequence[str]], texts: Sequence[Sequence[str]], finder: CatalogReader
+) -> Mapping[str, SqlType]:
+    catalog = await finder.find(sorted({path for own in paths for path in own}))
+    types = {known.path: known.schema.logical_type or known.data_type for found in catalog.values() for known in found}
+    new: dict[str, list[object]] = {}
+    for own_paths, own_texts in zip(paths, texts, strict=True):
+        for path, text in zip(own_paths, own_texts, strict=False):
+            if path not in types:
+                new.setdefault(path, []).append(CURRENT_WRITES.value_shown_by(text, path))
+    return types | {path: CURRENT_WRITES.type_of_new(values) for path, values in new.items()}
+
+
+def _value_of(text: str, kind: SqlType, name: str) -> Value:
+    """Parse a string as a value of this type. Raises `ValueRefused`."""
+    data_type = stored_as(kind)
+    if kind is LogicalType.BLOB and BLOB_TEXT.fullmatch(text):
+        return bytes.fromhex(text[2:-1])
+    if kind is LogicalType.DATE and "-" in text:
+        try:
+            return date_number(text.strip("'\""))
+        except ValueError:
+            raise ValueRefused(f"{name}: {text[:60]!r} is not a DATE value such as 2024-01-31") from None
+    if error := rounding_error(text, data_type, name):
+        raise error
+    has_quotes = len(text) >= 2 and text[0] in "'\"" and text[-1] == text[0]
+    return converted(f"'{text}'" if data_type is DataType.TEXT and not has_quotes else text, data_type, name)

@@ -1,0 +1,43 @@
+"""Rows whose values have the types of their series. Constants of INSERT and strings of current clients become these."""
+
+from collections.abc import Sequence
+from typing import NamedTuple, cast
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
+from iotdb_cluster.server.requests.ingest.layout import RowBlocks, RowColumn, layout_of
+from iotdb_cluster.storage.columns.values import PACKED, Value, array_of
+from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, properties_of
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
+
+
+class TypedRow(NamedTuple):
+    """`values` has a result of `packed_cells` for each column. A row without columns is left out."""
+
+    device: str
+    time: int
+    columns: tuple[RowColumn, ...]
+    values: Sequence[bytes]
+
+
+def column_for(name: str, kind: SqlType, *, is_aligned: bool) -> RowColumn:
+    """The column for a series of this type. If the series is missing, the column creates it."""
+    return RowColumn(name, stored_as(kind), properties_of(kind, aligned=is_aligned))
+
+
+def packed_cells(values: Sequence[Value], kind: SqlType) -> Sequence[bytes]:
+    """The bytes of each value, as a record has them. Strings have no length in front."""
+    data_type = stored_as(kind)
+    if data_type is DataType.TEXT:
+        return cast(Sequence[bytes], values)
+    data, width = array_of(list(values), data_type).astype(PACKED[data_type]).tobytes(), WIDTH_BYTES[data_type]
+    return [data[at : at + width] for at in range(0, len(data), width)]
+
+
+def blocks_of_typed_rows(rows: Sequence[TypedRow]) -> RowBlocks:
+    counts = np.fromiter([len(row.columns) for row in rows], np.int64, len(rows))
+    kinds: dict[tuple[RowColumn, ...], int] = {}
+    kind_of = [kinds.setdefault(row.columns, len(kinds)) for row in rows]
+    layout = layout_of([row.device for row in rows], counts, kind_of, list(kinds), CURRENT_WRITES)
+    return layout.filled_with([row.time for row in rows], [value for row in rows for value in row.values])

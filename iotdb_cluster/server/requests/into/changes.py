@@ -1,0 +1,115 @@
+"""EXPLAIN CHANGES: compares the rows of a SELECT INTO with its targets, and writes nothing."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+
+import numpy as np
+
+from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
+from iotdb_cluster.server.query.plan.planner import QueryPlanner
+from iotdb_cluster.server.query.plan.scopes import BoundQuery
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.into.select_into import (
+    PAGE_BYTES,
+    PAGE_ROWS,
+    checked_targets,
+    pieces_of,
+    stored_rows,
+)
+from iotdb_cluster.server.requests.into.targets import Copy
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.sql.expressions import Call, Constant, Path, Time, paths_in
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.rules import CURRENT
+from iotdb_cluster.sql.tree import Item, Query
+from iotdb_cluster.storage.columns.frames import Points
+from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.patterns import ANY_NODES
+from iotdb_cluster.types.schema import DataType
+
+_COLUMNS = [
+    ("TargetTimeseries", DataType.TEXT),
+    ("Points", DataType.INT64),
+    ("Missing", DataType.INT64),
+    ("Different", DataType.INT64),
+]
+
+
+class IntoChanges:
+    """Answers one statement. It holds one page of the query and one page of the targets at a time."""
+
+    def __init__(self, planner: QueryPlanner, context: QueryContext, permissions: Permissions) -> None:
+        self._context = context
+        self._permissions = permissions
+        self._planner = planner
+        self._readable: dict[Copy, KnownSeries] = {}
+        self._points = Counter[Copy]()
+        self._present = Counter[Copy]()
+        self._different = Counter[Copy]()
+
+    async def answer(self, bound: BoundQuery) -> Answer:
+        """The answer has a row for each target. A target that the user may not read is not compared."""
+        targets = await checked_targets(self._planner.catalog, bound, self._permissions)
+        self._readable = {copy: series for copy, series in targets.items() if series and self._may_read(series)}
+        with closing(self._planner.answer(bound)) as source:
+            while len(rows := await source.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
+                self._context.check()
+                await self._count(stored_rows(rows, source), list(targets))
+                self._context.begin_call()
+        return table_answer(_COLUMNS, [self._row_of(copy, series) for copy, series in targets.items()])
+
+    def _may_read(self, series: KnownSeries) -> bool:
+        return self._permissions.is_unlimited or self._permissions.on_paths(READ_TIMESERIES)(series.path)
+
+    def _row_of(self, copy: Copy, series: KnownSeries | None) -> tuple[Cell, ...]:
+        path = current_path_text(copy.path)
+        points = self._points[copy]
+        if series is not None and copy not in self._readable:
+            return path, points, None, None
+        return path, points, points - self._present[copy], self._different[copy]
+
+    async def _count(self, rows: Rows, copies: Sequence[Copy]) -> None:
+        by_device: dict[str, dict[Copy, Points]] = {}
+        for copy, times, column in pieces_of(rows, copies):
+            points = column.present(times)
+            self._points[copy] += len(points)
+            if len(points) and copy in self._readable:
+                by_device.setdefault(copy.device, {})[copy] = points
+        for new_points in by_device.values():
+            await self._compare(new_points)
+
+    async def _compare(self, new_points: Mapping[Copy, Points]) -> None:
+        first = min(int(points.times.min()) for points in new_points.values())
+        last = max(int(points.times.max()) for points in new_points.values())
+        series = {self._readable[copy].path: self._readable[copy] for copy in new_points}
+        bound = _select(list(series.values()), first, last)
+        places = {paths_in(output)[0]: place for place, output in enumerate(bound.scopes[0].outputs)}
+        # Only the pages are closed here. To close their answer would also end the source's readers on other nodes.
+        with closing(self._planner.answer(bound).pages[0]) as pages:
+            while len(rows := await pages.page(PAGE_ROWS, PAGE_BYTES)):
+                for copy, points in new_points.items():
+                    column = rows.columns[places[self._readable[copy].path]]
+                    present, different = _overlap(points, column.present(rows.times))
+                    self._present[copy] += present
+                    self._different[copy] += different
+
+
+def _select(series: Sequence[KnownSeries], first: int, last: int) -> BoundQuery:
+    bounds = tuple(Call(sign, (Time(), Constant(time, str(time)))) for sign, time in ((">=", first), ("<=", last)))
+    binder = Binder(Query((Item(Path(ANY_NODES)),), (ROOT,), Call("and", bounds)), CURRENT, StatementCache())
+    return binder.bind(dict.fromkeys(binder.patterns, series))
+
+
+def _overlap(new: Points, stored: Points) -> tuple[int, int]:
+    """Count the timestamps that both have, and those among them whose values differ. NaN equals NaN here."""
+    _, new_places, stored_places = np.intersect1d(new.times, stored.times, return_indices=True)
+    stored_values = stored.values[stored_places]
+    new_values = new.values[new_places].astype(stored_values.dtype)
+    differs = new_values != stored_values
+    if stored_values.dtype.kind == "f":
+        differs &= ~(np.isnan(new_values) & np.isnan(stored_values))
+    return len(differs), int(differs.sum())

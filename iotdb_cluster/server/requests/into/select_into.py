@@ -1,0 +1,200 @@
+"""SELECT INTO: writes the rows of a query to other series, page by page."""
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.errors import NO_EFFECT_CODES, OutcomeUnknown, RequestError
+from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.plan.planner import QueryPlanner
+from iotdb_cluster.server.query.plan.scopes import BoundQuery
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.query.selection import KnownSeries, OutputColumn
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.server.requests.into.targets import Copy, copies_of
+from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.values import TIME, WIDER, Times
+from iotdb_cluster.types.block import Block
+from iotdb_cluster.types.paths import check_series
+from iotdb_cluster.types.schema import DataType, Properties, properties_of
+from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.wording import plural
+from iotdb_cluster.types.write_rules import CURRENT_WRITES, WriteRules
+
+PAGE_ROWS = 10_000
+PAGE_BYTES = 8 * MIB
+
+
+class Piece(NamedTuple):
+    """The values of one page for one target."""
+
+    copy: Copy
+    times: Times
+    column: Column
+
+    @property
+    def points(self) -> int:
+        return len(self.times) if self.column.valid is None else int(self.column.valid.sum())
+
+
+class RefusedPieces(NamedTuple):
+    """The pieces of one device, of which some rows were not written. `error` is that of the first such row."""
+
+    pieces: Sequence[Piece]
+    error: RequestError
+    points: int
+    """The number of values in these rows."""
+
+
+class SelectInto:
+    """Carries out one SELECT INTO. What was written before a failure stays."""
+
+    def __init__(
+        self, node: NodeParts, writes: Writes, context: QueryContext, rules: WriteRules = CURRENT_WRITES
+    ) -> None:
+        self._node = node
+        self._writes = writes
+        self._context = context
+        self._rules = rules
+        self.target_paths: list[str] = []
+        """For the audit log. `answer` fills it before it writes."""
+
+    async def answer(self, planner: QueryPlanner, bound: BoundQuery, permissions: Permissions) -> Answer:
+        """Write everything; the answer has a row for each target. It is empty if the query finds nothing."""
+        copies = list(await checked_targets(CatalogReader(self._node, self._context), bound, permissions))
+        self.target_paths += [copy.path for copy in copies]
+        written = dict.fromkeys(copies, 0)
+        found = planner.answer(bound)
+        has_begun, refused_points = False, 0
+        try:
+            while copies and len(rows := await found.pages[0].page(PAGE_ROWS, PAGE_BYTES)):
+                has_begun = True
+                self._context.begin_writing()
+                pieces = pieces_of(stored_rows(rows, found), copies)
+                refused = await self.write(pieces, bound.distinct)
+                for piece in pieces:
+                    written[piece.copy] += piece.points
+                if refused:
+                    refused_points = sum(each.points for each in refused)
+                    raise refused[0].error
+        except RequestError as error:
+            if not has_begun:
+                raise
+            raise _with_progress(error, sum(written.values()) - refused_points) from None
+        finally:
+            found.close()
+        written = written if any(written.values()) else {}
+        labels = ["SourceDevice"] * bound.query.by_device + ["SourceColumn", "TargetTimeseries"]
+        lines: list[tuple[Cell, ...]] = [
+            (*copy.source, current_path_text(copy.path), count) for copy, count in written.items()
+        ]
+        return table_answer([*((label, DataType.TEXT) for label in labels), ("Written", DataType.INT32)], lines)
+
+    async def write(self, pieces: Sequence[Piece], columns: Sequence[OutputColumn]) -> list[RefusedPieces]:
+        """Write the values of one page. Returns what was refused."""
+        by_device: dict[tuple[str, str | None], list[Piece]] = {}
+        for piece in pieces:
+            if piece.points:
+                by_device.setdefault((piece.copy.device, piece.copy.row_label), []).append(piece)
+        placed: list[PlacedBlock] = []
+        count = 0
+        for members in by_device.values():
+            block = _block(members, columns, self._rules)
+            placed.append(PlacedBlock(block, np.arange(count, count + block.rows, dtype=np.int64)))
+            count += block.rows
+        errors = await self._writes.insert_rows(RowBlocks(count, placed, []), self._node.context.write_deadline())
+        self._context.begin_call()
+        if not errors:
+            return []
+        refused = (_refused(members, block, errors) for members, block in zip(by_device.values(), placed, strict=True))
+        return [each for each in refused if each is not None]
+
+
+async def checked_targets(
+    catalog: CatalogReader, bound: BoundQuery, permissions: Permissions
+) -> dict[Copy, KnownSeries | None]:
+    """The targets, each with its series if that exists. Raises if one is not permitted, or has another type."""
+    copies = copies_of(bound)
+    for copy in copies:
+        check_series(copy.path)
+    permissions.require(INSERT_TIMESERIES, (copy.path for copy in copies))
+    existing = await catalog.named([copy.path for copy in copies])
+    for copy in copies:
+        column = bound.distinct[copy.place]
+        for known in existing[copy.path]:
+            if refusal := type_refusal(copy, column, known):
+                if column.data_type in WIDER.get(known.data_type, ()):
+                    refusal.message += (
+                        f" CAST(... AS {known.schema.type_name}) converts the values, and may round them: "
+                        'see "Correct a factor" in docs/corrections.md'
+                    )
+                raise refusal
+    return {copy: next(iter(existing[copy.path]), None) for copy in copies}
+
+
+def stored_rows(rows: Rows, answer: Answer) -> Rows:
+    """A page as INTO stores it. Aggregates without a timestamp get the timestamp 0."""
+    return rows if answer.has_time else Rows(np.zeros_like(rows.times), rows.columns)
+
+
+def type_refusal(copy: Copy, column: OutputColumn, target: KnownSeries) -> ExpressionRefused | None:
+    """The error if an existing target does not take the values of its column."""
+    if target.data_type in (column.data_type, *WIDER.get(column.data_type, ())):
+        return None
+    return ExpressionRefused(
+        f"The data type of target path ({current_path_text(copy.path)}[{target.data_type.name}]) is not "
+        f"compatible with the data type of source column ({copy.source[-1]}[{column.data_type.name}])."
+    )
+
+
+def pieces_of(rows: Rows, copies: Sequence[Copy]) -> list[Piece]:
+    """The part of a page for each copy that has rows in it."""
+    parts: dict[str | None, Rows] = {None: rows}
+    if copies and copies[0].row_label is not None:
+        places: dict[bytes, list[int]] = {}
+        for at, label in enumerate(rows.columns[0].values.tolist()):
+            places.setdefault(label, []).append(at)
+        parts = {label.decode(): rows.take(np.array(some)) for label, some in places.items()}
+    return [Piece(copy, part.times, part.columns[copy.place]) for copy in copies if (part := parts.get(copy.row_label))]
+
+
+def _block(pieces: Sequence[Piece], columns: Sequence[OutputColumn], rules: WriteRules) -> Block:
+    """The rows of one device that have a value."""
+    keyed = {(each.copy.measurement, columns[each.copy.place].data_type): each for each in pieces}
+    times, values = pieces[0].times, {key: each.column for key, each in keyed.items()}
+    rows = DeviceRows((pieces[0].copy.device,), np.array([len(times)], ENDS), times, values).with_values()
+    props = {key: _props(each.copy, columns[each.copy.place]) for key, each in keyed.items()}
+    return block_of(rows, props, rules)
+
+
+def _props(copy: Copy, column: OutputColumn) -> Properties:
+    return tuple(sorted((*properties_of(column.logical_type or column.data_type, aligned=copy.aligned), *copy.props)))
+
+
+def _refused(pieces: Sequence[Piece], placed: PlacedBlock, errors: Mapping[int, RequestError]) -> RefusedPieces | None:
+    is_refused = np.array([row in errors for row in placed.rows.tolist()])
+    if not is_refused.any():
+        return None
+    times = np.frombuffer(placed.block.times, TIME)[is_refused]
+    points = sum(int(np.isin(piece.column.present(piece.times).times, times).sum()) for piece in pieces)
+    return RefusedPieces(pieces, errors[int(placed.rows[is_refused][0])], points)
+
+
+def _with_progress(error: RequestError, points: int) -> RequestError:
+    """The error of a statement that has begun to write, with the number of points that it has certainly written."""
+    written = f"{points:,} {plural(points, 'point')}"
+    # Clients repeat a request that had no effect. They judge by the code, which an error of another node has, too.
+    if error.code in NO_EFFECT_CODES or isinstance(error, OutcomeUnknown):
+        return OutcomeUnknown(f"a part may have been written, at least {written}: {error.message}")
+    outcome = f"SELECT INTO has stopped after it wrote {written}, which stay" if points else "Nothing was written"
+    error.message = f"{error.message.rstrip('.')}. {outcome}"
+    return error

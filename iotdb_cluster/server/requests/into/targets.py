@@ -1,0 +1,183 @@
+"""Where SELECT INTO writes each column. The refusals have the words of Apache IoTDB."""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, NoReturn
+
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.plan.scope_binder import patterns_below
+from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.sql.expressions import Call, Expression, paths_in, text_of
+from iotdb_cluster.sql.tree import REST, IntoDevice, Query
+from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, node_of, nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import ANY_NODES, is_wildcard
+from iotdb_cluster.types.schema import Properties
+
+_LEVEL = re.compile(r"\$\{([0-9]{1,4})\}")
+"""`${2}`: the node of the source at level 2; root is level 0."""
+
+
+class Copy(NamedTuple):
+    """A column of the rows, and the series it is written to. `source` tells the client where it comes from.
+
+    With ALIGN BY DEVICE only the rows that begin with `row_label` count.
+    """
+
+    source: tuple[str, ...]
+    row_label: str | None
+    place: int
+    device: str
+    measurement: str
+    aligned: bool = False
+    reads: tuple[str, ...] = ()
+    """The series on which the column depends."""
+    selected: tuple[str, ...] = ()
+    """Those of them whose values it shows, without the series of conditions."""
+    is_count: bool = False
+    props: Properties = ()
+    """Further properties of a new target."""
+
+    @property
+    def path(self) -> str:
+        """The series that is written to."""
+        return series_path(self.device, self.measurement)
+
+
+def copies_of(bound: BoundQuery) -> list[Copy]:
+    """The target of each column, in the order of the answer. No two are the same."""
+    found = columns_of(bound)
+    if len({(copy.device, copy.measurement) for copy in found}) < len(found):
+        _refuse("target paths in into clause should be different.")
+    return found
+
+
+def columns_of(bound: BoundQuery) -> list[Copy]:
+    """Like `copies_of`, but several columns may have the same target."""
+    if not bound.scopes:
+        return []
+    into = bound.query.into
+    places = {column.label: place for place, column in enumerate(bound.distinct)}
+    aliases = {item.alias: text_of(item.expression) for item in bound.query.items if item.alias is not None}
+    columns = [(column.label, places[column.label]) for column in bound.columns]
+    if not bound.query.by_device:
+        return _of(bound.scopes[0], into, columns, aliases)
+    if len(into) == 1 and _varies(into[0]):
+        into *= len(bound.scopes)
+    if len(into) != len(bound.scopes):
+        _refuse("the number of source devices and the number of intoItems should be the same.")
+    without_device = columns[1:]
+    return [
+        copy
+        for scope, target in zip(bound.scopes, into, strict=True)
+        for copy in _of(scope, [target], without_device, aliases)
+    ]
+
+
+def has_one_template(query: Query) -> bool:
+    """True if one name with placeholders stands for the targets of all columns."""
+    names = [name for into in query.into for name in into.measurements]
+    return len(names) == 1 and _is_template(names[0])
+
+
+def is_one_to_one(query: Query) -> bool:
+    """True if the targets of a query with one INTO item keep all names in which its source devices may differ."""
+    (into,) = query.into
+    if into.nodes[-1] != REST or any(map(_LEVEL.search, (*into.nodes, *into.measurements))):
+        return False
+    patterns = [
+        each
+        for item in query.items
+        for path in paths_in(item.expression)
+        for each in patterns_below(path, query.prefixes)
+    ]
+    replaced = {nodes_of(pattern)[: len(into.nodes) - 1] for pattern in patterns}
+    return len(replaced) == 1 and not any(map(is_wildcard, replaced.pop()))
+
+
+def target_patterns(query: Query) -> tuple[str, ...]:
+    """Patterns that match all targets of a query, whatever series it finds."""
+    rest = [WILDCARD if item.alias is None else node_of(item.alias) for item in query.items]
+    found: list[str] = []
+    for into in query.into:
+        nodes = [_LEVEL.sub(WILDCARD, node) for node in into.nodes if node != REST] or [ROOT]
+        names = [
+            name for each in into.measurements for name in (rest if each == REST else [_LEVEL.sub(WILDCARD, each)])
+        ]
+        devices = [nodes, [*nodes, ANY_NODES]] if into.nodes[-1] == REST else [nodes]
+        for device in devices:
+            found += [".".join([*device, name]) for name in names]
+    return tuple(dict.fromkeys(found))
+
+
+def _of(
+    scope: Scope, into: Sequence[IntoDevice], columns: Sequence[tuple[str, int]], aliases: Mapping[str, str]
+) -> list[Copy]:
+    """The copies of one scope, whose labels stand before its columns. `aliases` has the expression of each alias."""
+    targets = [(target, name) for target in into for name in target.measurements]
+    if len(targets) == 1 and _is_template(targets[0][1]):
+        targets *= len(columns)
+    if len(targets) != len(columns):
+        _refuse("the number of source columns and the number of target paths should be the same.")
+    copies: list[Copy] = []
+    tested = paths_in(scope.where, scope.having)
+    for (label, place), (target, name) in zip(columns, targets, strict=True):
+        output = scope.outputs[place - len(scope.labels)]
+        if output is None:
+            continue  # this device has no such series
+        device, measurement = _target(target, name, _source(scope, output))
+        if name == REST and label in aliases:
+            measurement = node_of(label)
+        row_label = scope.labels[0] if scope.labels else None
+        column = aliases.get(label, label) if scope.labels else label
+        selected = tuple(paths_in(output) or [series.path for series in scope.series])
+        reads = tuple(dict.fromkeys([*selected, *tested]))
+        is_count = isinstance(output, Call) and output.name in ("count", "count_time")
+        source = (*scope.labels, column)
+        copies.append(Copy(source, row_label, place, device, measurement, target.aligned, reads, selected, is_count))
+    return copies
+
+
+def _source(scope: Scope, output: Expression) -> tuple[tuple[str, ...], str | None]:
+    """The device and the measurement that placeholders stand for. A column of several series has no measurement."""
+    if len(paths := paths_in(output)) == 1:
+        device, measurement = split_series(paths[0])
+        return nodes_of(device), measurement
+    return nodes_of(split_series(scope.series[0].path)[0]) if scope.labels else (), None
+
+
+def _target(into: IntoDevice, name: str, source: tuple[tuple[str, ...], str | None]) -> tuple[str, str]:
+    above, measurement = source
+    if (_is_template(name) and measurement is None) or (_varies(into) and not above):
+        _refuse("placeholders can only be used for columns that are computed from one series.")
+    nodes = (*above, measurement) if measurement is not None else above
+    device = [_filled(node, nodes) for node in into.nodes if node != REST]
+    if into.nodes[-1] == REST:
+        device += above[len(device) :]
+    return ".".join(device), str(measurement) if name == REST else _filled(name, nodes)
+
+
+def _filled(template: str, nodes: Sequence[str]) -> str:
+    """A node with the nodes of the source in the place of `${...}`."""
+    if not _is_template(template):
+        return template
+
+    def node(found: re.Match[str]) -> str:
+        level = int(found[1])
+        if level >= len(nodes):
+            _refuse(f"the source has no node at level {level}.")
+        return name_of(nodes[level])
+
+    return node_of(_LEVEL.sub(node, template))
+
+
+def _varies(into: IntoDevice) -> bool:
+    """True if the device depends on the source."""
+    return any(map(_is_template, into.nodes))
+
+
+def _is_template(node: str) -> bool:
+    return node == REST or _LEVEL.search(node) is not None
+
+
+def _refuse(why: str) -> NoReturn:
+    raise ExpressionRefused(f"select into: {why}")

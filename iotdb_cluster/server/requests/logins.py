@@ -1,0 +1,188 @@
+"""Checks passwords, and slows down the addresses that send wrong ones.
+
+A right password is never refused, because an address may be that of a router with many users behind it.
+"""
+
+import hmac
+import math
+import os
+import threading
+from dataclasses import dataclass, field
+from hashlib import blake2b
+from secrets import token_bytes
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.metagroup.accounts import AccountChange, Accounts, Change
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.pending import pause
+from iotdb_cluster.server.requests.sessions import Login
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.passwords import Cost, cost_of, matches_secret
+
+log = structlog.get_logger()
+
+DELAYS_MS = (0, 0, 0, 0, 0, 125, 250, 500, 1_000)
+"""By the number of recent failures of an address. Clients give up a login after 2 s."""
+FORGIVEN_AFTER_MS = 10_000
+"""An address has one failure less after this time."""
+WAITING_MAX_COUNT = 16
+"""Further logins do not wait. Each one holds a thread of the gateway, which has 32."""
+HASHES_MAX_COUNT = min(4, max(1, (os.cpu_count() or 1) // 2))
+"""Each hash takes 8 MB and a core, and nobody needs a login to cause one. Half of the cores stay free for writes."""
+RENEWAL_TIMEOUT_MS = 500
+"""How long a login waits for the meta group to store a stronger hash."""
+RENEWAL_RETRY_MS = 600_000
+REMEMBERED_MAX_COUNT = 10_000
+NAME_MAX_CHARACTERS = 100
+
+
+class WrongLogin(RequestError):
+    """The user name or the password is wrong."""
+
+    code = StatusCode.WRONG_LOGIN_PASSWORD_ERROR
+
+
+@dataclass(slots=True)
+class _Address:
+    forgiven_at_ms: int
+    """When it has no failures any more."""
+    turn: threading.Lock = field(default_factory=threading.Lock)
+    """An address gets one hash at a time, so that other addresses do not queue behind its guesses."""
+
+    def penalty_ms(self, now_ms: int) -> int:
+        """The time until all failures are forgiven. Failures beyond those of the longest delay do not count."""
+        return min(max(0, self.forgiven_at_ms - now_ms), (len(DELAYS_MS) - 1) * FORGIVEN_AFTER_MS)
+
+
+class Logins:
+    """Thread-safe. If threads race, a failure may not be counted."""
+
+    def __init__(self, context: Context, cluster: ClusterView, group_client: GroupClient) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._group_client = group_client
+        self._hashes = threading.BoundedSemaphore(HASHES_MAX_COUNT)
+        self._waiting = threading.BoundedSemaphore(WAITING_MAX_COUNT)
+        self._digest_key = token_bytes(32)
+        # Clients repeat their logins, also wrong ones, and scrypt is slow. So the results are kept by `_digest`.
+        # Wrong logins have a cache of their own, or guesses would evict the right ones.
+        self._right: BoundedCache[bytes, bool] = BoundedCache(REMEMBERED_MAX_COUNT)
+        self._wrong: BoundedCache[bytes, bool] = BoundedCache(REMEMBERED_MAX_COUNT)
+        self._addresses: BoundedCache[str, _Address] = BoundedCache(REMEMBERED_MAX_COUNT)
+        self._has_failed: BoundedCache[tuple[str, str], bool] = BoundedCache(REMEMBERED_MAX_COUNT)
+        """By address and user: whether the last login failed."""
+        self._renew_at_ms: BoundedCache[str, int] = BoundedCache(REMEMBERED_MAX_COUNT)
+        """By secret: the earliest time for another attempt to replace it."""
+
+    async def check(self, address: str, user: str, password: str) -> Login:
+        """Raises `WrongLogin`, in the same way and after the same time whether the user exists or not."""
+        clock, name = self._context.clock, user[:NAME_MAX_CHARACTERS]
+        begun_at_ms, known = clock.now_ms(), self._address(address)
+        accounts, is_right = self._cluster.state.accounts, False
+        try:
+            is_right = self._is_right(accounts, user, password, known)
+            if not is_right:
+                # The user or the password may be newer than this node's copy of the meta log.
+                await self._cluster.catch_up(self._context.write_deadline())
+                accounts = self._cluster.state.accounts
+                is_right = self._is_right(accounts, user, password, known)
+        finally:
+            # A guess also counts while the cluster has no majority.
+            penalty_ms = known.penalty_ms(clock.now_ms())
+            if not is_right:
+                known.forgiven_at_ms = clock.now_ms() + penalty_ms + FORGIVEN_AFTER_MS
+                log.warning("login_failed", user=name, address=address)
+        # The right password waits, too, if it follows a wrong one. Otherwise a guesser need not wait for refusals.
+        if not is_right or self._has_failed.get((address, name)):
+            self._has_failed.put((address, name), not is_right)
+            failures = math.ceil(penalty_ms / FORGIVEN_AFTER_MS)
+            await self._wait_until(begun_at_ms + DELAYS_MS[failures])
+        if not is_right:
+            raise WrongLogin("Authentication failed: user name or password is wrong; names are case-sensitive")
+        await self._renew_weak_hash(user, password, self._secret_of(accounts, user))
+        return Login(user, self._identity_of(accounts, user), address)
+
+    def has_default_password(self, address: str) -> bool:
+        """True if `root` can log in with the password `root`. The question is no guess, so it is no failed login."""
+        return self._is_right(self._cluster.state.accounts, "root", "root", self._address(address))
+
+    def _address(self, address: str) -> _Address:
+        return self._addresses.get(address) or self._addresses.put(address, _Address(self._context.clock.now_ms()))
+
+    async def _wait_until(self, time_ms: int) -> None:
+        if time_ms > self._context.clock.now_ms() and self._waiting.acquire(blocking=False):
+            try:
+                await pause(Deadline(time_ms))
+            finally:
+                self._waiting.release()
+
+    def _secret_of(self, accounts: Accounts, name: str) -> str:
+        """Empty for an unknown user, and for the main account until its first password is in the meta log."""
+        if name == self._context.settings.username:
+            return accounts.main_secret
+        user = accounts.user(name)
+        return "" if user is None else user.secret
+
+    def _identity_of(self, accounts: Accounts, name: str) -> bytes:
+        user = accounts.user(name)
+        return b"" if user is None or name == self._context.settings.username else user.identity
+
+    def _is_right(self, accounts: Accounts, name: str, password: str, address: _Address) -> bool:
+        """Check a password. Each one that this node has not seen for the user costs one hash."""
+        settings, secret = self._context.settings, self._secret_of(accounts, name)
+        uses_setting = name == settings.username and not secret
+        if uses_setting and hmac.compare_digest(password.encode("utf-8", "surrogatepass"), settings.password.encode()):
+            return True
+        digest = self._digest(name, secret, password)
+        if (is_right := self._remembered(digest)) is not None:
+            return is_right
+        with address.turn, self._hashes:
+            # After a start, many clients send the same login at once. Only the first needs the hash.
+            if (is_right := self._remembered(digest)) is None:
+                is_right = matches_secret(password, secret, self._cost())
+                (self._right if is_right else self._wrong).put(digest, True)
+        return is_right
+
+    def _digest(self, name: str, secret: str, password: str) -> bytes:
+        """A fast hash of a login. Its key never leaves the memory of this process."""
+        return blake2b(ascii((name, secret, password)).encode(), key=self._digest_key).digest()
+
+    def _remembered(self, digest: bytes) -> bool | None:
+        if self._right.get(digest):
+            return True
+        return False if self._wrong.get(digest) else None
+
+    def _cost(self) -> Cost | None:
+        return self._context.hasher.cost_in(self._cluster.state.format)
+
+    async def _renew_weak_hash(self, name: str, password: str, secret: str) -> None:
+        """Replace a hash that is cheaper than new ones. Only a login has the password that this needs."""
+        context, cost = self._context, self._cost()
+        if cost is None or not secret or cost_of(secret).work >= cost.work:
+            return
+        now_ms = context.clock.now_ms()
+        # The login does not queue for this hash. A later login tries again.
+        if now_ms < self._renew_at_ms.get(secret, now_ms) or not self._hashes.acquire(blocking=False):
+            return
+        try:
+            self._renew_at_ms.put(secret, now_ms + RENEWAL_RETRY_MS)
+            renewed = context.hasher.new_secret(password, self._cluster.state.format)
+        finally:
+            self._hashes.release()
+        self._right.put(self._digest(name, renewed, password), True)
+        change = AccountChange(Change.RENEW_SECRET, name, other=secret, secret=renewed)
+        plan = plan_of(Payload(EntryKind.ACCOUNT, change.encode()))
+        try:
+            await self._group_client.one(META_GROUP, plan, Deadline.after(context.clock, RENEWAL_TIMEOUT_MS))
+        except RequestError as error:
+            log.info("password_hash_not_renewed", user=name, reason=error.message)
+        else:
+            log.info("password_hash_renewed", user=name)

@@ -1,0 +1,220 @@
+"""`addNode`, `removeNode` and `setReplicas` (docs/internals/life-cycle.md, "Node").
+
+The called node proposes the change to the meta log, and watches its own copy of that log for the answer. Once the
+change is in the log, it does not depend on this node.
+"""
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.metagroup.zones import arrival_of
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.cluster.replication.peers import (
+    AGREE,
+    ASK_AGAIN,
+    CLUSTER_TOO_SMALL,
+    IDENTIFIER_CONFLICT,
+    PARTITION_TABLE_UNAVAILABLE,
+    REJECT,
+)
+from iotdb_cluster.errors import NotReady, RequestError, StatusCode
+from iotdb_cluster.pending import Pending, pause
+from iotdb_cluster.protocol.payloads.roster import add_node_payload, remove_node_payload, replicas_payload
+from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.removal_room import check_room
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.storage.partition.zones import Place, best_range, is_best_place
+from iotdb_cluster.types.entries import Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP, Node, NodeId
+from iotdb_cluster.types.introduction import Introduction
+from iotdb_cluster.types.zones import zone_of
+
+RETRY_MS = 500
+"""Maximum time before a change that has to wait is tried again."""
+
+
+class NodeChanges:
+    """Adds nodes to the cluster, removes them, and changes the number of replicas. Thread-safe.
+
+    `address` is that of the caller, for the audit log.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        cluster: ClusterView,
+        group_client: GroupClient,
+        introductions: Introductions,
+        reachability: Reachability,
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._group_client = group_client
+        self._introductions = introductions
+        self._reachability = reachability
+
+    async def add(self, new: Node, address: str) -> tuple[int, PartitionTable | None]:
+        """Add a node; returns the interface's answer, with the partition table once the node is in it."""
+        deadline = self._deadline()
+        is_entered = is_current = False
+        while True:
+            upcoming = self._cluster.news.upcoming()
+            roster = self._cluster.state.roster
+            if roster is None:
+                return PARTITION_TABLE_UNAVAILABLE, None
+            if new in roster.table.nodes:
+                return AGREE, roster.table
+            registered = roster.node(new.identifier)
+            if new.identifier in roster.tombstones | roster.leaving or registered not in (None, new):
+                # A node that is removed while it joins learns that by `hello`. With a new identifier, it would join
+                # again.
+                return ASK_AGAIN if registered == new or is_entered else IDENTIFIER_CONFLICT, None
+            # Wait until a new cluster is set up. Its leader does not know the format of an added node yet, so that node
+            # would keep the cluster in format 2.
+            if registered is None and not is_entered and not self._cluster.state.is_being_set_up:
+                peer = await self._check(new, deadline)
+                if self._cluster.state.node(new.identifier) is not None:
+                    continue
+                payload = _addition(self._cluster.state, peer)
+                if payload is None and is_current:
+                    return IDENTIFIER_CONFLICT, None
+                try:
+                    if payload is None:
+                        # This node may be behind, and another one may have entered the identifier already.
+                        await self._cluster.catch_up(deadline)
+                        is_current = True
+                        continue
+                    await self._enter("AddNode", new, payload, address, deadline)
+                except RequestError as error:
+                    # Another node may have got the identifier before the entry was applied.
+                    return IDENTIFIER_CONFLICT if error.code == StatusCode.METADATA_ERROR else ASK_AGAIN, None
+                is_entered = True
+            if not await self._wait(upcoming, deadline, deadline):
+                return ASK_AGAIN, None
+
+    def find_place(self, new: Introduction) -> range:
+        """The identifiers with which a new node gets the best place for its zone."""
+        state = self._cluster.ready_state()
+        assert state.roster is not None, "a cluster with a table has a roster"
+        roster, arrival = state.roster, arrival_of(new, state.roster)
+        ring = state.zones.planned_ring(roster, arrival.replaced)
+        return best_range(ring, zone_of(new.zone, new.node.ip), roster.table.replica_num, arrival.predecessor(roster))
+
+    async def remove(self, ip: str, meta_port: int, identifier: NodeId, address: str) -> int:
+        """Remove the node at an address; returns the interface's answer. Raises why the node can't be removed now.
+
+        This only logs the intent. The control loops of the leaders then carry it out
+        (docs/internals/architecture.md, "The life of a removal").
+        """
+        deadline = self._deadline()
+        target: Node | None = None
+        is_entered = is_current = False
+        while True:
+            upcoming = self._cluster.news.upcoming()
+            roster = self._cluster.state.roster
+            if roster is None:
+                raise NotReady("this node does not know the partition table yet: ask again, or ask another node")
+            if target is not None and target.identifier in roster.leaving | roster.tombstones:
+                return AGREE
+            if not is_entered:
+                # Another removal may have come first, so each attempt checks the size again.
+                nodes = [target] if target else [node for node in roster.nodes if node.meta_address == (ip, meta_port)]
+                refusal = _refusal(roster, nodes)
+                if refusal is not None and is_current:
+                    return refusal
+                if refusal is not None:
+                    # This node may be behind, for example because it has just joined.
+                    await self._cluster.catch_up(deadline)
+                    is_current = True
+                    continue
+                if target is None:
+                    target = await self._choose(nodes, identifier, deadline)
+                    continue
+                is_entered = await self._enter_removal(target, address, deadline)
+            if not await self._wait(upcoming, deadline, Deadline.after(self._context.clock, RETRY_MS)):
+                return ASK_AGAIN
+
+    async def _enter_removal(self, target: Node, address: str, deadline: Deadline) -> bool:
+        """False if another change is in the way. The meta log then shows whether to wait, or which code to return."""
+        try:
+            await check_room(self._context, self._reachability, self._cluster.state, target)
+            await self._enter("RemoveNode", target, remove_node_payload(target), address, deadline)
+        except RequestError as error:
+            if error.code not in (StatusCode.STILL_EXECUTING_STATUS, StatusCode.METADATA_ERROR):
+                raise
+            return False
+        return True
+
+    async def set_replicas(self, count: int, address: str) -> None:
+        """Log how many members each data group should have. Raises why that can't be changed now."""
+        await self._enter("SetReplicas", count, replicas_payload(count), address, self._deadline())
+
+    def _deadline(self) -> Deadline:
+        settings = self._context.settings
+        return Deadline.after(self._context.clock, settings.connection_time_out_ms * 9 // 10)
+
+    async def _wait(self, news: Pending[None], deadline: Deadline, retry: Deadline) -> bool:
+        """Wait for news in the meta log, or until `retry`; False if the time of the call is over."""
+        await pause(min(deadline, retry), news)
+        return not deadline.has_passed(self._context.clock.now_ms())
+
+    async def _enter(self, action: str, details: object, payload: Payload, address: str, deadline: Deadline) -> None:
+        with audited(action, details, None, address):
+            await self._group_client.one(META_GROUP, plan_of(payload), deadline)
+
+    async def _check(self, new: Node, deadline: Deadline) -> Introduction:
+        """Return the introduction of a node, or raise why it can't join: it must answer, and fit this cluster."""
+        context = self._context
+        timeout_ms = min(deadline.left_ms(context.clock.now_ms()), context.settings.raft_call_timeout_ms * 2)
+        try:
+            peer = await context.peers.introduce(new.ip, new.meta_port, timeout_ms)
+        except RequestError as error:
+            raise RequestError(f"{new} does not answer this node, so it can't join: {error.message}") from error
+        if peer.node != new:
+            raise RequestError(f"{peer.node} answers at the address of {new}, which can't join")
+        fault = self._introductions.fault_of_answer(new.identifier, peer)
+        if fault is not None:
+            raise RequestError(f"{new} can't join: {fault}")
+        return peer
+
+    async def _choose(self, nodes: list[Node], identifier: NodeId, deadline: Deadline) -> Node:
+        """The node to remove, if several have one address: the one that is named, else one that does not answer."""
+        named = [node for node in nodes if node.identifier == identifier]
+        if named or len(nodes) == 1:
+            return (named or nodes)[0]
+        context = self._context
+        timeout_ms = min(deadline.left_ms(context.clock.now_ms()), context.settings.raft_call_timeout_ms)
+        try:
+            peer = await context.peers.introduce(nodes[0].ip, nodes[0].meta_port, timeout_ms)
+        except RequestError as error:
+            names = ", ".join(str(node) for node in nodes)
+            raise RequestError(
+                f"name one of {names} by its identifier: none of them answers ({error.message})"
+            ) from error
+        return next(node for node in nodes if node.identifier != peer.node.identifier)
+
+
+def _addition(state: MetaState, new: Introduction) -> Payload | None:
+    """The entry that adds a node. None if another identifier would give it a better place for its zone."""
+    roster, node = state.roster, new.node
+    if roster is None or not supports(state.format, Feature.ZONES):
+        return add_node_payload(node)
+    arrival = arrival_of(new, roster)
+    ring, place = state.zones.planned_ring(roster, arrival.replaced), Place(node.identifier, zone_of(new.zone, node.ip))
+    is_best = is_best_place(ring, place, roster.table.replica_num, arrival.predecessor(roster))
+    return arrival.payload(node) if is_best else None
+
+
+def _refusal(roster: Roster, nodes: list[Node]) -> int | None:
+    """The interface's code if the removal is refused; the size of the cluster counts first."""
+    if any(roster.is_joining(node.identifier) or node.identifier in roster.leaving for node in nodes):
+        return None
+    if len(roster.staying) <= roster.table.replica_num:
+        return CLUSTER_TOO_SMALL
+    return None if nodes else REJECT

@@ -1,0 +1,230 @@
+"""Checks what the user of a session may do (docs/security.md, "Privileges")."""
+
+from collections.abc import Callable, Iterable, Sequence
+
+import numpy as np
+
+from iotdb_cluster.cluster.metagroup.accounts import BACKUP, CURRENT_PRIVILEGES, GRANT_OPTIONS, Accounts
+from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.server.requests.sessions import NotLoggedIn, Session
+from iotdb_cluster.sql import account_statements as account_sql
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.account_statements import Grantee
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.storage.columns.block_rows import chosen_rows
+from iotdb_cluster.storage.columns.blocks import ENDS, present_of
+from iotdb_cluster.types.block import are_inside
+from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
+
+SET_STORAGE_GROUP = "SET_STORAGE_GROUP"
+CREATE_TIMESERIES = "CREATE_TIMESERIES"
+DELETE_TIMESERIES = "DELETE_TIMESERIES"
+READ_TIMESERIES = "READ_TIMESERIES"
+INSERT_TIMESERIES = "INSERT_TIMESERIES"
+WRITE_DATA = "WRITE_DATA"
+WRITE_SCHEMA = "WRITE_SCHEMA"
+MAINTAIN = "MAINTAIN"
+SHOW_SCHEMA = ("READ_SCHEMA", INSERT_TIMESERIES, CREATE_TIMESERIES, DELETE_TIMESERIES, SET_STORAGE_GROUP)
+"""Users who may change series also see them: imports and the question before a delete depend on that."""
+
+_NEEDED = {
+    account_sql.CreateUser: "CREATE_USER",
+    account_sql.DropUser: "DELETE_USER",
+    account_sql.AlterUser: "MODIFY_PASSWORD",
+    account_sql.CreateRole: "CREATE_ROLE",
+    account_sql.DropRole: "DELETE_ROLE",
+    account_sql.GrantRole: "GRANT_USER_ROLE",
+    account_sql.RevokeRole: "REVOKE_USER_ROLE",
+}
+_REFUSED = "No permissions for this operation, please add privilege"
+"""How Apache IoTDB begins such a refusal."""
+_MOST_SHOWN = 20
+"""The largest number of paths in a refusal."""
+
+
+class NotPermitted(RequestError):
+    code = StatusCode.NO_PERMISSION_ERROR
+
+
+class Permissions:
+    """The privileges of a session's user, by the meta log as this node has applied it."""
+
+    def __init__(self, node: NodeParts, session: Session) -> None:
+        self._node = node
+        self._login = session.login
+        self._user = session.user
+        self._has_current_names = session.rules.has_current_privileges
+
+    @property
+    def is_unlimited(self) -> bool:
+        """True for the main account, which may do everything."""
+        return self._user == self._node.context.settings.username
+
+    def require(self, privilege: str, paths: Iterable[str]) -> None:
+        """Raise `NotPermitted` unless the user has the privilege on all of these paths or patterns."""
+        if self.is_unlimited:
+            return
+        may = self.on_paths(privilege)
+        lacking = [path for path in dict.fromkeys(paths) if not may(path)]
+        if lacking:
+            raise self.refusal(privilege, lacking)
+
+    def refusal(self, privilege: str, lacking: Sequence[str]) -> NotPermitted:
+        """The error for a user who lacks a privilege on some paths."""
+        if not self._has_current_names:
+            return NotPermitted(f"user {self._user} lacks {privilege} on {lacking[0]}")
+        needed = next((name for name, contained in CURRENT_PRIVILEGES.items() if privilege in contained), privilege)
+        shown = [current_path_text(path) for path in lacking[:_MOST_SHOWN]]
+        if len(lacking) > _MOST_SHOWN:
+            shown.append("...")
+        return NotPermitted(f"{_REFUSED} {needed} on [{', '.join(shown)}]")
+
+    def _checked_accounts(self) -> Accounts:
+        """Raises `NotLoggedIn` if the user was dropped while the call was waiting."""
+        accounts = self._node.cluster.state.accounts
+        if not self._login.is_valid(accounts):
+            raise NotLoggedIn(f"the user {self._user} was dropped")
+        return accounts
+
+    def places(self, privilege: str) -> frozenset[str]:
+        """The paths at and below which the user, who is not the main account, has a privilege."""
+        return self._checked_accounts().places(self._user, privilege)
+
+    def on_paths(self, privilege: str) -> Callable[[str], bool]:
+        """Return a function that tells whether the user, who is not the main account, has a privilege on a path."""
+        places = self.places(privilege)
+        return lambda path: any(is_prefix(place, path) for place in places)
+
+    def visible(self, privileges: Sequence[str] = SHOW_SCHEMA) -> Callable[[str], bool] | None:
+        """Return a function that tells whether the user sees a path: one with a grant, or above one. None: all."""
+        if self.is_unlimited or not self._node.context.settings.require_read_schema:
+            return None
+        places = {place for each in privileges for place in self._checked_accounts().places(self._user, each)}
+        return lambda path: any(is_prefix(place, path) or is_prefix(path, place) for place in places)
+
+    def check_tag_keys(self, path: str, count: int) -> None:
+        """Raise `NotPermitted` unless the user may write to some series of a device `count` levels below `path`."""
+        places = self._checked_accounts().places(self._user, INSERT_TIMESERIES)
+        if not any(is_prefix(path, each) and len(nodes_of(each)) <= len(nodes_of(path)) + count + 1 for each in places):
+            self.require(INSERT_TIMESERIES, [path])
+
+    def check_row(self, device: str, measurements: Iterable[str]) -> None:
+        """Raise `NotPermitted` unless the user may write to all of these series."""
+        if not self.is_unlimited and not self.on_paths(INSERT_TIMESERIES)(device):
+            self.require(INSERT_TIMESERIES, [series_path(device, name) for name in measurements] or [device])
+
+    def require_all(self) -> None:
+        if self.is_unlimited:
+            return
+        if self._has_current_names:
+            raise NotPermitted("Only the admin user can perform this operation")
+        raise NotPermitted(f"user {self._user} may not do this: only {self._node.context.settings.username} may")
+
+    def require_backup(self) -> None:
+        """Raise `NotPermitted` unless the user may read everything that a backup holds."""
+        if not self.is_unlimited and not self.on_paths(BACKUP)(ROOT):
+            main = self._node.context.settings.username
+            raise NotPermitted(
+                f"user {self._user} may not do this: only {main} may, and users with the privilege {BACKUP}. "
+                f"As {main}, run GRANT {BACKUP} ON root.** TO USER {self._user}"
+            )
+
+    def check(self, statement: sql.Statement) -> None:
+        """Raise `NotPermitted` if the user may not run this statement."""
+        match statement:
+            case sql.InsertRows(device, names):
+                self.check_row(device, names)
+            case sql.DeleteData(patterns):
+                may_write = self.on_paths(WRITE_DATA)
+                self.require(DELETE_TIMESERIES, [each for each in patterns if not may_write(each)])
+            case sql.DeleteTimeseries(patterns):
+                self.require(DELETE_TIMESERIES, patterns)
+            case sql.CreateDatabase(path) | sql.AlterDatabase(path):
+                self.require(SET_STORAGE_GROUP, [path])
+            case sql.SetTtl(path) | sql.UnsetTtl(path):
+                if not self.on_paths(SET_STORAGE_GROUP)(path) and not self.on_paths(WRITE_SCHEMA)(path):
+                    self.require(WRITE_SCHEMA if self._has_current_names else SET_STORAGE_GROUP, [path])
+            case sql.DropDatabases(databases):
+                self.require(SET_STORAGE_GROUP, databases)
+            case sql.AlterTimeseries(path) | sql.SetDataType(path):
+                self.require(CREATE_TIMESERIES, [path])
+            case sql.UpsertLike(target, source):
+                self.require(CREATE_TIMESERIES, [target])
+                # The labels of the source become visible at the target.
+                is_visible = self.visible()
+                if is_visible is not None and not is_visible(source):
+                    raise self.refusal("READ_SCHEMA", [source])
+            case sql.CreateTimeseries(schema):
+                self.require(CREATE_TIMESERIES, [schema.path])
+            case sql.Flush() | sql.Maintenance() | sql.AcceptClock():
+                self.require_all()
+            case _ if isinstance(statement, account_sql.AccountChange):
+                self._check_account(statement)
+
+    def _check_account(self, statement: account_sql.AccountChange) -> None:
+        self._checked_accounts()
+        if isinstance(statement, account_sql.AlterUser):
+            if statement.user == self._user:
+                return
+            if statement.user == self._node.context.settings.username:
+                self.require_all()
+        if isinstance(statement, account_sql.GrantPrivileges) and BACKUP in statement.privileges:
+            self.require_all()
+        if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
+            options = [GRANT_OPTIONS.get(privilege) for privilege in statement.privileges]
+            if all(option is not None and self.on_paths(option)(statement.path) for option in options):
+                return
+            verb = "GRANT" if isinstance(statement, account_sql.GrantPrivileges) else "REVOKE"
+            self.require(f"{verb}_{statement.grantee.name}_PRIVILEGE", [statement.path])
+        else:
+            self.require(_NEEDED[type(statement)], [ROOT])
+
+    def check_list(self, statement: account_sql.AccountQuery) -> None:
+        user = self._checked_accounts().user(self._user)
+        match statement:
+            case account_sql.ListPrivileges(Grantee.USER, name) | account_sql.ListRolesOfUser(name) if (
+                name == self._user
+            ):
+                return
+            case account_sql.ListPrivileges(Grantee.ROLE, name) if user and name in user.roles:
+                return
+            case account_sql.ListUsers() | account_sql.ListPrivileges(Grantee.USER) | account_sql.ListUsersOfRole():
+                self.require("LIST_USER", [ROOT])
+            case _:
+                self.require("LIST_ROLE", [ROOT])
+
+
+def permitted_rows(rows: RowBlocks, permissions: Permissions) -> RowBlocks:
+    """The rows whose values all belong to series that the user may write. The others are refused."""
+    if permissions.is_unlimited:
+        return rows
+    granted = permissions.places(INSERT_TIMESERIES)
+    may = permissions.on_paths(INSERT_TIMESERIES)
+    blocks, refusals = [], list(rows.refusals)
+    for each in rows.blocks:
+        block = each.block
+        # Usually one grant covers all devices. They are sorted, so that can be seen without a loop over them.
+        if any(are_inside(block.devices, path) for path in granted):
+            blocks.append(each)
+            continue
+        doubtful = [place for place, device in enumerate(block.devices) if not may(device)]
+        if not doubtful:
+            blocks.append(each)
+            continue
+        bounds, is_allowed = [0, *np.frombuffer(block.row_ends, ENDS).tolist()], np.ones(block.rows, np.bool_)
+        masks = [present_of(column, block.rows) for column in block.columns]
+        has_value = np.array([is_allowed if mask is None else mask for mask in masks], np.bool_).reshape(-1, block.rows)
+        for place in doubtful:
+            device, own = block.devices[place], slice(bounds[place], bounds[place + 1])
+            filled = np.flatnonzero(has_value[:, own].any(1)).tolist()
+            used = {at: series_path(device, block.columns[at].name) for at in filled}
+            lacking = {at: path for at, path in used.items() if not may(path)}
+            is_allowed[own] = has_value[:, own].any(0) & ~has_value[list(lacking), own].any(0)
+            if not is_allowed[own].all():
+                refusal = permissions.refusal(INSERT_TIMESERIES, list(lacking.values()) or [device])
+                refusals.append((refusal, each.rows[own][~is_allowed[own]].tolist()))
+        if len(kept := np.flatnonzero(is_allowed)):
+            blocks.append(PlacedBlock(chosen_rows(block, kept), each.rows[kept]))
+    return RowBlocks(rows.count, blocks, refusals)

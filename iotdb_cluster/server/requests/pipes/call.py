@@ -1,0 +1,95 @@
+"""One call of a pipe's sender, and the database that it concerns."""
+
+from datetime import UTC
+from hashlib import blake2b
+
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipe_steps import PipeStep, feature_of_step, pipe_payload
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import ChangeRunning, ValueRefused
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.paths import check_device
+from iotdb_cluster.types.pipes import Database, PipeRefused
+
+USE_PIPE = "USE_PIPE"
+
+
+class PipeCall:
+    """All its reads are strong, whatever the session's level is. Otherwise a point could seem to be missing."""
+
+    def __init__(self, node: NodeParts, session: Session) -> None:
+        self.node = node
+        self.session = session
+        self.permissions = Permissions(node, session)
+        self.deadline = node.context.write_deadline()
+        context = QueryContext(0, node.context.clock, node.context.settings, CONSISTENCY_STRONG, UTC, node.precision)
+        context.is_abandoned = session.is_abandoned
+        self.catalog = CatalogReader(node, context)
+
+    @property
+    def now_ms(self) -> int:
+        return self.node.agreed_time_ns() // 1_000_000
+
+    async def fresh_state(self) -> MetaState:
+        await self.node.cluster.catch_up(self.node.context.write_deadline())
+        state = self.node.cluster.ready_state()
+        state.require(Feature.PIPES)
+        return state
+
+    async def state_with(self, database: Database) -> MetaState:
+        """A fresh state that still has the database, all of which the user may read.
+
+        A scan leaves out what a user may not read. A pipe would take that for all there is.
+        """
+        state = await self.fresh_state()
+        self.permissions.require(READ_TIMESERIES, [database.path])
+        if database.path not in state.databases or database_in(state, database.path) != database:
+            raise ChangeRunning(f"the database {database.path} was dropped meanwhile")
+        return state
+
+    async def enter(self, state: MetaState, step: PipeStep) -> MetaState:
+        """Log a step. It is tried here first, because a refusal by another node would come without its type."""
+        state.require(feature_of_step(step))
+        state.pipes.after(step)
+        await self.node.group_client.one(META_GROUP, plan_of(pipe_payload(step)), self.node.context.write_deadline())
+        return await self.fresh_state()
+
+    def view(self, state: MetaState, path: str, name: str) -> PipeView:
+        outgoing = next((pipe for pipe in state.pipes.readers_of(path) if pipe.name == name), None)
+        return PipeView(
+            database=database_in(state, path),
+            now_ms=self.now_ms,
+            outgoing=outgoing,
+            incoming=state.pipes.writer_of(path),
+            stores_notes=supports(state.format, Feature.PIPE_NOTES),
+            is_former_target=path in state.pipes.former_targets,
+        )
+
+
+def check_namesake(state: MetaState, name: str, source: Database) -> None:
+    """Refuse a new pipe whose name a pipe of the other direction has, unless they are the two ends of one pipe.
+
+    The job of a sender and DROP PIPE know only the name, so they would take both for one.
+    """
+    sources = [pipe.source for pipe in state.pipes.incoming if pipe.name == name]
+    sources += [database_in(state, pipe.options.database) for pipe in state.pipes.outgoing if pipe.name == name]
+    if any(other.id != source.id for other in sources):
+        raise PipeRefused(f"this cluster has a pipe {name} in the other direction: choose another name")
+
+
+def check_inside(database: str, device: str) -> None:
+    if device and not device.startswith("."):
+        raise ValueRefused(f"{device[:80]!r} is no path within {database}")
+    check_device(database + device)
+
+
+def database_in(state: MetaState, path: str) -> Database:
+    facts = state.cluster_id + f"{state.generation_of(path)} {path}".encode()
+    return Database(path, blake2b(facts, digest_size=8).digest())

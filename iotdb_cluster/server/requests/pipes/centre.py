@@ -1,0 +1,220 @@
+"""What a sender changes at the centre: its checkpoint, and the series and points of its target."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.cluster.metagroup.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.pipe_steps import PipeAccepted
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import ChangeRunning, PathNotFound
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
+from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, INSERT_TIMESERIES, SET_STORAGE_GROUP
+from iotdb_cluster.server.requests.pipes.call import PipeCall, check_inside, check_namesake
+from iotdb_cluster.server.requests.pipes.contents import Columns, columns_of, schema_of
+from iotdb_cluster.server.requests.pipes.edge import check_id
+from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
+from iotdb_cluster.server.requests.series_copies import create_copies
+from iotdb_cluster.server.requests.widening import TypeChange, Widening
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql.statements import DeleteData
+from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
+from iotdb_cluster.storage.columns.expired_rows import count_expired_points
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.jobs import safe_text
+from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
+from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan, DeletePlan, start_recording_plan
+from iotdb_cluster.types.schema import ALIAS, Measurement
+from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.widening import can_widen
+
+ORIGINS_MAX = 16
+
+
+async def create_target(call: PipeCall, writes: Writes, path: str) -> None:
+    """Create a database, if the user may do so by a statement or by an insert."""
+    settings = call.node.context.settings
+    is_automatic = settings.enable_auto_create_schema and len(paths.nodes_of(path)) == 2
+    call.permissions.require(INSERT_TIMESERIES if is_automatic else SET_STORAGE_GROUP, [path])
+    with audited("CreatePipeTarget", path, call.session.user, call.session.login.address):
+        await writes.databases.create(path, call.deadline)
+
+
+async def accept_pipe(call: PipeCall, step: PipeAccepted) -> PipeView:
+    pipe = step.pipe
+    session = call.session
+    check_pipe_name(pipe.name)
+    if len(pipe.origins) > ORIGINS_MAX:
+        raise PipeRefused(f"the points of {pipe.name} would pass more than {ORIGINS_MAX} pipes: shorten the chain")
+    for identifier in (pipe.fencing_token, pipe.source.id, *pipe.origins):
+        check_id(identifier)
+    state = await call.state_with(pipe.target)
+    call.permissions.require(INSERT_TIMESERIES, [pipe.target.path])
+    if all(known.name != pipe.name for known in state.pipes.incoming):
+        check_namesake(state, pipe.name, pipe.source)
+    pipe = pipe._replace(
+        source=pipe.source._replace(path=safe_text(pipe.source.path)),
+        left_out=safe_text(pipe.left_out),
+        user=session.user,
+        address=session.login.address,
+        at_ms=call.now_ms,
+    )
+    step = step._replace(pipe=pipe)
+    if step.expected_source == pipe.source.id:
+        state = await call.enter(state, step)
+    else:
+        with audited("AcceptPipe", f"{pipe.name} to {pipe.target.path}", session.user, session.login.address):
+            state = await call.enter(state, step)
+    return call.view(state, pipe.target.path, pipe.name)
+
+
+async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: PipeSchema) -> None:
+    """Create the series that are missing, give the others these properties or wider types, and add the tag keys.
+
+    What cannot be done is left as it is, such as a series below another one. The sender sees that in the schema.
+    """
+    await _fenced_state(call, sender)
+    target = sender.target.path
+    call.permissions.require(CREATE_TIMESERIES, [target])
+    for device in (*wanted.devices, *(path for path, _ in wanted.tag_keys)):
+        check_inside(target, device)
+    if wanted.tag_keys:
+        for path, keys in wanted.tag_keys:
+            paths.check_device(".".join((target + path, *map(paths.node_of, keys))))
+        await writes.databases.claim_tag_keys([(target + path, keys) for path, keys in wanted.tag_keys], call.deadline)
+    changes = _schema_changes(target, await schema_of(call, sender.target), wanted)
+    await _to_devices(call, target, [(paths.split_series(plan.path)[0], encode_plan(plan)) for plan in changes.altered])
+    if changes.created:
+        await create_copies(call.node, target, changes.created, call.deadline)
+    if changes.widened and supports(call.node.cluster.ready_state().format, Feature.WIDENED_SERIES):
+        await _widen(call, target, changes.widened)
+
+
+async def _widen(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> None:
+    series = [change.path for change in changes]
+    with audited("WidenByPipe", target, call.session.user, call.session.login.address, series):
+        rounded = await Widening(call.node, changes).run(skips_rounded=True)
+        series[:] = [path for path in series if path not in rounded]
+
+
+async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: DeviceRows) -> int:
+    """Returns how many points were refused as expired. Raises any other refusal."""
+    await _fenced_state(call, sender)
+    _check_columns(rows, await columns_of(call, sender.target))
+    rows = replace(rows, devices=tuple([sender.target.path + device for device in rows.devices])).with_values()
+    # Packed rows that fit into a message may be many times too large for an entry of the log.
+    parts = _parts_of(rows, call.node.context.settings.frame_max_mb * MIB // 2) if len(rows) else ()
+    return sum([await _insert(call, writes, part) for part in parts])
+
+
+def _parts_of(rows: DeviceRows, max_bytes: int) -> Iterator[DeviceRows]:
+    if len(rows) == 1 or rows.size_bytes <= max_bytes:
+        yield rows
+        return
+    for low, high in ((0, len(rows) // 2), (len(rows) // 2, len(rows))):
+        yield from _parts_of(rows.slice(low, high).with_values(), max_bytes)
+
+
+async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
+    blocks = RowBlocks(len(rows), [PlacedBlock(block_of(rows), np.arange(len(rows)))], [])
+    refused = await writes.insert_rows(blocks, call.deadline)
+    return count_expired_points(rows, refused)
+
+
+async def remove_points(call: PipeCall, sender: Sender, removals: Sequence[Removal]) -> None:
+    state = await _fenced_state(call, sender)
+    target = sender.target.path
+    series = [paths.series_path(target + removal.device, removal.name) for removal in removals]
+    for path, removal in zip(series, removals, strict=True):
+        check_inside(target, removal.device)
+        paths.check_measurement(removal.name)
+        paths.check_series(path)
+    with audited("DeleteByPipe", target, call.session.user, call.session.login.address, list(dict.fromkeys(series))):
+        call.permissions.check(DeleteData((target,)))
+        plans = [
+            (target + removal.device, encode_plan(DeletePlan(removal.last, path, removal.first)))
+            for path, removal in zip(series, removals, strict=True)
+        ]
+        if state.is_watched(target):
+            starts = encode_plan(start_recording_plan(target))
+            await _to_devices(call, target, [(device, starts) for device in dict(plans)])
+        await _to_devices(call, target, plans)
+
+
+async def _fenced_state(call: PipeCall, sender: Sender) -> MetaState:
+    """A former sender, or a former connection of this one, must not put back an outdated value."""
+    state = await call.state_with(sender.target)
+    call.permissions.require(INSERT_TIMESERIES, [sender.target.path])
+    pipe = state.pipes.writer_of(sender.target.path)
+    if pipe is None or pipe.fencing_token != sender.fencing_token:
+        raise ChangeRunning(f"the pipe to {sender.target.path} was dropped at the centre, or has another sender")
+    return state
+
+
+def _check_columns(rows: DeviceRows, known: Columns) -> None:
+    """An insert would create a missing series without its properties, and would round values for another type."""
+    starts = rows.ends - rows.counts
+    numbers: dict[frozenset[tuple[str, int]], int] = {}
+    kind_of = np.array([numbers.setdefault(known.get(device, frozenset()), len(numbers)) for device in rows.devices])
+    for key, column in rows.columns.items():
+        lacks = np.array([key not in kind for kind in numbers])[kind_of]
+        if column.valid is not None:
+            lacks &= np.logical_or.reduceat(column.valid, starts)
+        if lacks.any():
+            raise ChangeRunning(f"a series {key[0]} of the type {key[1].name} was deleted or widened at the centre")
+
+
+class _SchemaChanges(NamedTuple):
+    created: list[CreateSeriesPlan]
+    altered: list[ChangePropertiesPlan]
+    widened: list[TypeChange]
+
+
+def _schema_changes(target: str, present: PipeSchema, wanted: PipeSchema) -> _SchemaChanges:
+    missing: dict[tuple[Measurement, ...], list[str]] = {}
+    altered: list[ChangePropertiesPlan] = []
+    widened: list[TypeChange] = []
+    for device, measurements in sorted(wanted.devices.items()):
+        existing = {series.name: series for series in present.devices.get(device, ())}
+        if new := tuple([series for series in measurements if series.name not in existing]):
+            missing.setdefault(new, []).append(target + device)
+        altered += _altered(target + device, existing, [series for series in measurements if series.name in existing])
+        for series in measurements:
+            if (old := existing.get(series.name)) is not None and can_widen(old.sql_type, series.sql_type):
+                widened.append(
+                    TypeChange(paths.series_path(target + device, old.name), old.data_type, series.data_type)
+                )
+    for measurements in missing:
+        for series in measurements:
+            paths.check_measurement(series.name)
+    created = [CreateSeriesPlan(target, tuple(devices), new) for new, devices in missing.items()]
+    return _SchemaChanges(created, altered, widened)
+
+
+def _altered(
+    device: str, existing: dict[str, Measurement], wanted: Sequence[Measurement]
+) -> Iterator[ChangePropertiesPlan]:
+    """An alias that still means another series is left out. The sender's next call sets it, if it is free by then."""
+    aliases = {paths.node_of(value): name for name in existing for key, value in existing[name].props if key == ALIAS}
+    for new in wanted:
+        old = existing[new.name]
+        props = new.props
+        if (alias := dict(props).get(ALIAS)) is not None:
+            node = paths.node_of(alias)
+            if (node in existing and node != new.name) or aliases.setdefault(node, new.name) != new.name:
+                props = tuple(pair for pair in props if pair[0] != ALIAS)
+        if old.data_type == new.data_type and old.props != props:
+            yield ChangePropertiesPlan(paths.series_path(device, new.name), old.props, props)
+
+
+async def _to_devices(call: PipeCall, target: str, plans: Iterable[tuple[str, bytes]]) -> None:
+    """Bring each plan to the data group of its device. One for a series that is gone has no effect."""
+    node = call.node
+    generation = node.cluster.ready_state().generation_of(target)
+    region_plans = [RegionPlan(target, generation, plan, device) for device, plan in plans]
+    await to_regions(node.cluster, node.group_client, region_plans, call.deadline, PathNotFound)

@@ -1,0 +1,155 @@
+"""The steps of a sender at the edge: it opens its pipe, and takes and finishes changed times."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
+
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import PointsChanged
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.cluster.metagroup.pipe import Pipe, PipeOptions, PipeView
+from iotdb_cluster.cluster.metagroup.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, SourceDamaged
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.pending import gather
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
+from iotdb_cluster.server.query.fragments.service import Fragments
+from iotdb_cluster.server.query.remote.calls import ChangesRequest
+from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES
+from iotdb_cluster.server.requests.pipes.call import USE_PIPE, PipeCall, check_inside, check_namesake, database_in
+from iotdb_cluster.server.requests.regions import RegionPlan
+from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
+from iotdb_cluster.types.jobs import safe_text
+from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
+from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
+from iotdb_cluster.types.plans import TakeChangesPlan
+from iotdb_cluster.types.sizes import CALL_BYTES
+
+_SPANS_MAX = 4_096
+_ID_MAX_BYTES = 16
+
+
+async def open_pipe(call: PipeCall, step: PipeOpened, *, reads_notes: bool) -> PipeView:
+    node = call.node
+    options = _checked(step.options)
+    check_id(step.lease_id)
+    state = await _permitted_state(call, options.database)
+    step = step._replace(options=options, user=call.session.user, at_ms=call.now_ms)
+    known = state.pipes.find(options.name)
+    if known is None:
+        if step.may_create:
+            check_namesake(state, options.name, database_in(state, options.database))
+        with audited("CreatePipe", options, call.session.user, call.session.login.address):
+            state = await call.enter(state, step)
+    else:
+        # If the pipe ignores deletes from this step on, those from before must become pending, to be listed.
+        ends_deletes = known.options.carries_deletes and not options.carries_deletes
+        # A sender with --once takes no changes after an error, but a node may have lost a file meanwhile.
+        is_after_error = not step.may_create
+        if ends_deletes or is_after_error:
+            await node.group_client.retry_while_moving(partial(_collect, call, options.database), call.deadline)
+        if not reads_notes:
+            _check_nothing_protected((await call.fresh_state()).pipes.named(options.name))
+        state = await call.enter(state, step)
+    await GuardedExpiries(node.context, node.cluster, node.group_client).guard(options.database, call.deadline)
+    return call.view(state, options.database, options.name)
+
+
+async def advance_pipe(call: PipeCall, step: PipeAdvanced | PipeLinked) -> PipeView:
+    state = await call.fresh_state()
+    call.permissions.require(USE_PIPE, [ROOT])
+    database = state.pipes.named(step.id.name).options.database
+    call.permissions.require(READ_TIMESERIES, [database])
+    if isinstance(step, PipeLinked):
+        check_id(step.target_id)
+    else:
+        step = _bounded(step)._replace(at_ms=call.now_ms)
+        for series in step.notes.left_out or ():
+            check_inside(database, series.device)
+        if step.takes:
+            await call.node.group_client.retry_while_moving(partial(_collect, call, database), call.deadline)
+    return call.view(await call.enter(state, step), database, step.id.name)
+
+
+def check_id(identifier: bytes) -> None:
+    if not 0 < len(identifier) <= _ID_MAX_BYTES:
+        raise ValueRefused(f"an id in a pipe has 1 to {_ID_MAX_BYTES} bytes, not {len(identifier)}")
+
+
+async def _permitted_state(call: PipeCall, path: str) -> MetaState:
+    state = await call.fresh_state()
+    call.permissions.require(USE_PIPE, [ROOT])
+    return await call.state_with(database_in(state, path))
+
+
+def _check_nothing_protected(pipe: Pipe) -> None:
+    """A sender of release 0.5.0 cannot read the stored protection, so it must not run while there is one."""
+    protection = pipe.notes.protection
+    if protection is not None and (protection.uncompared or protection.values or protection.labels):
+        raise PipeRefused(
+            f"the pipe {pipe.name} protects values or labels at its centre, which a sender of release 0.5.0 would "
+            "overwrite without a copy: upgrade the sender"
+        )
+
+
+def _checked(options: PipeOptions) -> PipeOptions:
+    check_pipe_name(options.name)
+    return options._replace(centre=safe_text(options.centre), target=safe_text(options.target))
+
+
+def _bounded(step: PipeAdvanced) -> PipeAdvanced:
+    count = sum(map(len, (step.sent, step.checked, step.without_surplus, step.losses, step.withdrawn)))
+    if count > _SPANS_MAX:
+        raise ValueRefused(f"a step of a pipe has {count} ranges of times, but the limit is {_SPANS_MAX}")
+    if (size := len(step.notes.encode())) > CALL_BYTES:
+        raise ValueRefused(f"the notes of a pipe have {size} bytes, but the limit is {CALL_BYTES}")
+    losses = tuple(loss._replace(owner=step.id.name, detail=safe_text(loss.detail)) for loss in step.losses)
+    return step._replace(losses=losses, left_out=safe_text(step.left_out))
+
+
+async def _collect(call: PipeCall, database: str) -> None:
+    """Report the changes of all data groups now, as their leaders do when a continuous query needs them.
+
+    Afterwards, the meta log has every change that was acknowledged before this call.
+    """
+    state = call.node.cluster.ready_state()
+    regions = call.node.cluster.ready_table().regions_of(database)
+    await gather([_collect_in(call, state, database, group, slots) for group, slots in regions])
+
+
+async def _collect_in(call: PipeCall, state: MetaState, database: str, group: GroupId, slots: tuple[Slot, ...]) -> None:
+    """Rounds count within one group. So each plan goes to the group that was read, even if the slots have moved."""
+    client = call.node.group_client
+    deadline = call.deadline
+    request = ChangesRequest(group, CONSISTENCY_STRONG, 0, database, slots, state.slot_map.slot_count)
+    for _ in range(2):  # The first step takes the waiting changes, and the second one reports them.
+        changes = await _changes_of(call, request)
+        if changes is None:
+            return
+        backlog, losses = changes
+        await _report_losses(call, state, database, losses)
+        if backlog.round and not backlog.taken and not backlog.waiting:
+            return
+        if backlog.taken:
+            await client.one(META_GROUP, continuous_query_plan(PointsChanged(database, backlog.taken)), deadline)
+        take = encode_plan(TakeChangesPlan(database, backlog.round))
+        own_slots = slots if state.slot_map.is_spread(database) else ()
+        plan = RegionPlan(database, state.generation_of(database), take, slots=own_slots)
+        await client.one(group, plan.encode(), deadline)
+
+
+async def _report_losses(call: PipeCall, state: MetaState, database: str, losses: Iterable[FileLoss]) -> None:
+    for loss in losses:
+        if (database, loss.id) not in state.pipes.known_losses:
+            await call.enter(await call.fresh_state(), SourceDamaged(database, loss))
+
+
+async def _changes_of(call: PipeCall, request: ChangesRequest) -> DatabaseChanges | None:
+    node = call.node
+    context = call.catalog.finder.context
+    if node.groups.reading(request.group) is None:
+        return (await node.ask_remote_member(node.calls.changed_times, request, context))[1]
+    return await Fragments(node).changed_times(replace(request, timeout_ms=context.left_ms))

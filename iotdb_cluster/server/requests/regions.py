@@ -1,0 +1,123 @@
+"""Brings plans that concern a whole database to all data groups that have a part of it."""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError, SlotMoving, StorageGroupUnknown
+from iotdb_cluster.protocol.payloads.generations import of_generations
+from iotdb_cluster.protocol.payloads.moves import in_slots
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types.generations import Generation, named
+from iotdb_cluster.types.identity import GroupId, Slot
+from iotdb_cluster.types.plans import ExpirePlan, Plan, open_database_plan
+
+_PLANS_AT_ONCE = 1_000
+
+
+class RegionPlan(NamedTuple):
+    """A plan for a database. If that is spread, it is only for the bucket of `device` or for `slots`, if given.
+
+    `generation` is None for a path that the meta log does not know as a database.
+    """
+
+    database: str
+    generation: Generation | None
+    plan: bytes
+    device: str | None = None
+    slots: tuple[Slot, ...] = ()
+
+    def encode(self) -> bytes:
+        return in_slots(self.slots, of_generations(named([self.generation]), self.plan))
+
+    def is_for_dropped(self, state: MetaState) -> bool:
+        return self.generation not in (None, state.generation_of(self.database))
+
+    def by_group(self, table: PartitionTable) -> list[tuple[GroupId, "RegionPlan"]]:
+        regions = table.regions_of(self.database)
+        if not table.slot_map.is_spread(self.database):
+            return [(regions[0].group, self)]
+        if self.device is not None:
+            regions = (table.region_of(self.database, self.device),)
+        found = [(group, tuple(slot for slot in slots if slot in (self.slots or slots))) for group, slots in regions]
+        return [(group, self._replace(slots=slots)) for group, slots in found if slots]
+
+
+async def to_regions(
+    cluster: ClusterView,
+    group_client: GroupClient,
+    region_plans: Sequence[RegionPlan],
+    deadline: Deadline,
+    no_match: type[RequestError] | tuple[()] = (),
+    *,
+    if_dropped: Callable[[RegionPlan, MetaState], Iterable[RegionPlan]] = lambda region_plan, state: (),
+) -> list[RequestError | None]:
+    """Carry out each plan once for each slot, group by group. Returns None or a `no_match` error for each part.
+
+    If a database turns out to be dropped, the result of `if_dropped` takes the place of what is left of its errand.
+    """
+    left, done = list(region_plans), list[RequestError | None]()
+
+    async def attempt() -> None:
+        """Send what is left. Raises `SlotMoving` if nothing of a group was taken."""
+        nonlocal left
+        while left:
+            state = cluster.ready_state()
+            dropped = dict.fromkeys(each._replace(slots=()) for each in left if each.is_for_dropped(state))
+            left = [each for each in left if not each.is_for_dropped(state)]
+            left += [new for each in dropped for new in if_dropped(each, state)]
+            if not left:
+                return
+            table = cluster.ready_table()
+            parts = sorted([part for each in left for part in each.by_group(table)], key=lambda part: part[0])
+            asked = [each for group, each in parts[:_PLANS_AT_ONCE] if group == parts[0][0]]
+            outcomes = await group_client.leader(parts[0][0], [each.encode() for each in asked], deadline)
+            moving = [each for each, outcome in zip(asked, outcomes, strict=True) if isinstance(outcome, SlotMoving)]
+            left = moving + [each for _, each in parts[len(asked) :]]
+            for outcome in outcomes:
+                if outcome is None or isinstance(outcome, no_match):
+                    done.append(outcome)
+                elif not isinstance(outcome, SlotMoving) or len(moving) == len(asked):
+                    raise outcome
+
+    try:
+        await group_client.retry_while_moving(attempt, deadline)
+    except NoLeader as refusal:
+        if None in done:
+            raise in_part(refusal) from refusal
+        raise
+    return done
+
+
+async def to_database(
+    cluster: ClusterView, group_client: GroupClient, state: MetaState, database: str, plan: Plan, deadline: Deadline
+) -> bool:
+    """Bring a plan to all data groups of the database that `state` has. False if one of them has nothing of it yet."""
+    region_plan = RegionPlan(database, state.generation_of(database), encode_plan(plan))
+    return not any(await to_regions(cluster, group_client, [region_plan], deadline, StorageGroupUnknown))
+
+
+async def send_expiry(
+    cluster: ClusterView, group_client: GroupClient, state: MetaState, plan: ExpirePlan, deadline: Deadline
+) -> None:
+    """Bring an expiry to all data groups of its database. `state` has the times to live from which it was planned."""
+    database = plan.path
+    if await to_database(cluster, group_client, state, database, plan, deadline) or not has_ttl(state, database):
+        return
+    # Some group has no rows of the database yet. Its first ones must not be older than the time to live, either.
+    for each in (open_database_plan(database), plan):
+        region_plan = RegionPlan(database, state.generation_of(database), encode_plan(each))
+        await to_regions(cluster, group_client, [region_plan], deadline)
+
+
+def in_part(refusal: NoLeader) -> OutcomeUnknown:
+    """The error for a change of which only a part has taken effect.
+
+    A caller that is told "no effect" repeats the whole change, and that would overwrite newer values.
+    """
+    return OutcomeUnknown(f"carried out in part: {refusal.message}")

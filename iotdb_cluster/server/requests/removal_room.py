@@ -1,0 +1,64 @@
+"""Refuses the removal of a living node whose data plainly does not fit on the other disks."""
+
+from math import ceil
+
+from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, RequestError
+from iotdb_cluster.storage.partition.removal_room import bytes_needed
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.identity import Node, address_text
+from iotdb_cluster.types.sizes import MIB
+
+CERTAIN_SHARE = 0.9
+"""The sizes in the meta log may be a tenth too high."""
+
+
+async def check_room(context: Context, reachability: Reachability, state: MetaState, removed: Node) -> None:
+    """Raise `DiskNearlyFull` if a node would take no writes any more, or `ChangeRunning` if that is not certain yet.
+
+    A dead node passes. Its groups lack a replica, and each one that fits is a gain.
+    """
+    roster = state.roster
+    if roster is None or removed.identifier not in roster.staying:
+        return
+    missing = _missing_mb(context, reachability, state, roster, removed)
+    if not missing or not await _is_alive(context, removed):
+        return
+    if roster.change_under_way or state.moves.records or state.placement.due:
+        raise ChangeRunning("data is still moving: try again when that is done")
+    lacks = ", ".join(f"{address_text(node.meta_address)} lacks {mb} MB" for node, mb in missing.items())
+    raise DiskNearlyFull(
+        f"the data of {address_text(removed.meta_address)} does not fit on the other nodes: {lacks}. "
+        "Make at least that much room there, or add a node first"
+    )
+
+
+def _missing_mb(
+    context: Context, reachability: Reachability, state: MetaState, roster: Roster, removed: Node
+) -> dict[Node, int]:
+    """A node that has not told its free disk lately is left out. All are taken to have this node's reserve."""
+    needed = bytes_needed(roster, state.placement, state.moves, removed.identifier)
+    spare = reachability.spare_bytes(needed, context.clock.now_ms())
+    reserve_bytes = context.settings.disk_reserve_mb * MIB
+    missing = {}
+    for node in roster.nodes:
+        needed_bytes = needed.get(node.identifier, 0)
+        if needed_bytes < MIB or node.identifier not in spare:
+            continue
+        usable_bytes = spare[node.identifier] + low_disk_bytes(reserve_bytes) - reserve_bytes
+        if CERTAIN_SHARE * needed_bytes > usable_bytes:
+            missing[node] = ceil((needed_bytes - usable_bytes) / MIB)
+    return missing
+
+
+async def _is_alive(context: Context, node: Node) -> bool:
+    if node == context.me:
+        return True
+    try:
+        peer = await context.peers.introduce(node.ip, node.meta_port, context.settings.raft_call_timeout_ms)
+    except RequestError:
+        return False
+    return peer.node == node

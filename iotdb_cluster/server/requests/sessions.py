@@ -1,0 +1,168 @@
+"""Sessions of the client port: who is logged in, and their time zones."""
+
+import itertools
+import secrets
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, Protocol
+
+from iotdb_cluster.clock import Clock
+from iotdb_cluster.cluster.metagroup.accounts import Accounts
+from iotdb_cluster.errors import Busy, RequestError, StatusCode
+from iotdb_cluster.sql.rules import PLAIN_2020, Rules
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.dialect import ClientProtocol
+
+SESSIONS_MAX_COUNT = 100_000
+"""Maximum number on a node. It limits the memory that clients can use by many logins without a logout."""
+SESSION_ID_MAX = (1 << 63) - 1
+"""The interface has signed numbers of 64 bits for them."""
+CHECKED_SERIES_MAX_COUNT = 10_000
+
+
+class NotLoggedIn(RequestError):
+    """The session id names no open session."""
+
+    code = StatusCode.NOT_LOGIN_ERROR
+
+
+class Login(NamedTuple):
+    """Who has logged in, and from where."""
+
+    user: str
+    identity: bytes
+    """Differs for a later user of the same name. Empty for the main account, which cannot be dropped."""
+    address: str
+
+    def is_valid(self, accounts: Accounts) -> bool:
+        return not self.identity or accounts.has_user(self.user, self.identity)
+
+
+class Caller(Protocol):
+    """The connection of a call."""
+
+    name: str
+    """The address and the port of the client."""
+
+    def add_close_callback(self, callback: Callable[[Any], None]) -> None:
+        """Call back when it ends."""
+
+    def has_hung_up(self) -> bool:
+        """True if the client has closed it."""
+
+
+@dataclass(slots=True)
+class Session:
+    """One login. Several connections may use it."""
+
+    id: int
+    login: Login
+    time_zone: str
+    rules: Rules = PLAIN_2020
+    """The dialect of its statements and their answers."""
+    protocol: ClientProtocol = ClientProtocol.V2020
+    """Sessions of 2020 end after a long idle time. Those of later clients live as long as their connection."""
+    last_used_ms: int = 0
+    follows_redirects: bool = True
+    """False if the client must not be redirected to the leaders of its devices."""
+    reports_refusals: bool = False
+    """True if the client itself reports its refused rows for SHOW REFUSED WRITES."""
+    consistency: str | None = None
+    """The read consistency; None for the setting `read_consistency`."""
+    is_abandoned: Callable[[], bool] = lambda: False
+    """True if the client has closed the connection with which the session ends."""
+    checked_series: BoundedCache[str, bool] = field(default_factory=lambda: BoundedCache(CHECKED_SERIES_MAX_COUNT))
+    """The series that an INSERT has looked up for a warning about their type."""
+
+    @property
+    def user(self) -> str:
+        return self.login.user
+
+
+class Sessions:
+    """The open sessions of a node. May be used from any thread: each change is one operation on a dictionary."""
+
+    def __init__(self, clock: Clock, *, accounts: Callable[[], Accounts], time_zone: str, idle_ms: int) -> None:
+        self._clock = clock
+        self._accounts = accounts
+        self._time_zone = time_zone
+        self._idle_ms = idle_ms
+        self._statement_ids = itertools.count(1)
+        self._sessions: dict[int, Session] = {}
+        self._last_of_connection: dict[Caller, int] = {}
+        self.on_end: Callable[[int], None] = lambda session_id: None
+        """Called with the id of each session that ends, in whatever thread ends it."""
+
+    def __len__(self) -> int:
+        return len(self._sessions)
+
+    def open(
+        self, caller: Caller, login: Login, rules: Rules = PLAIN_2020, protocol: ClientProtocol = ClientProtocol.V2020
+    ) -> Session:
+        """Raises `Busy` when there are too many sessions."""
+        now_ms = self._clock.now_ms()
+        self._expire(now_ms)
+        if len(self._sessions) >= SESSIONS_MAX_COUNT:
+            raise Busy(f"{SESSIONS_MAX_COUNT} sessions are open on this node: close those that are not needed")
+        # Any connection may use a session of 2020 by its id, so nobody must be able to guess one.
+        session_id = self._last_of_connection[caller] = secrets.randbelow(SESSION_ID_MAX) + 1
+        session = self._sessions[session_id] = Session(session_id, login, self._time_zone, rules, protocol, now_ms)
+        session.is_abandoned = lambda: self._last_of_connection.get(caller) == session_id and caller.has_hung_up()
+        caller.add_close_callback(self.connection_closed)
+        return session
+
+    def find(self, session_id: int) -> Session:
+        """The open session; raises `NotLoggedIn`."""
+        now_ms = self._clock.now_ms()
+        session = self._sessions.get(session_id)
+        # Any connection may use a session of 2020 by its id. Other sessions belong to their connection.
+        if (
+            session is not None
+            and session.protocol is ClientProtocol.V2020
+            and now_ms - session.last_used_ms <= self._idle_ms
+        ):
+            session.last_used_ms = now_ms
+            return session
+        self._expire(now_ms)
+        raise NotLoggedIn("")
+
+    def of(self, caller: Caller) -> Session:
+        """The session last opened on a connection; raises `NotLoggedIn`."""
+        session = self._sessions.get(self._last_of_connection.get(caller, 0))
+        if session is None:
+            # Go's client shows only this if its login is refused.
+            raise NotLoggedIn(
+                "nobody is logged in on this connection: open a session with the right user name and password, and "
+                "without sql_dialect=table"
+            )
+        return session
+
+    def check(self, session: Session) -> None:
+        """End the session of a dropped user, and raise `NotLoggedIn`."""
+        if not session.login.is_valid(self._accounts()):
+            self.close(session.id)
+            raise NotLoggedIn(f"the session has ended, because the user {session.user} was dropped")
+
+    def close(self, session_id: int) -> None:
+        """Log out; raises `NotLoggedIn`, also when closed twice."""
+        if not self._end(session_id):
+            raise NotLoggedIn("")
+
+    def connection_closed(self, caller: Caller) -> None:
+        """Close the session last opened on a connection that ends. Its other sessions stay open, as in IoTDB 0.10."""
+        self._end(self._last_of_connection.pop(caller, 0))
+
+    def statement_id(self) -> int:
+        return next(self._statement_ids)
+
+    def _expire(self, now_ms: int) -> None:
+        for each in self._sessions.copy().values():
+            if each.protocol is ClientProtocol.V2020 and now_ms - each.last_used_ms > self._idle_ms:
+                self._end(each.id)
+
+    def _end(self, session_id: int) -> bool:
+        """False if there is no such session."""
+        if self._sessions.pop(session_id, None) is None:
+            return False
+        self.on_end(session_id)
+        return True

@@ -1,0 +1,235 @@
+"""Statements about users, roles and privileges: changes go through the meta log, lists are read from its state."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.metagroup.accounts import (
+    ALL_PRIVILEGES,
+    BACKUP,
+    CURRENT_PRIVILEGES,
+    GRANT_OPTIONS,
+    NAME_MIN_CHARACTERS,
+    PRIVILEGES,
+    Account,
+    AccountChange,
+    AccountRefused,
+    Accounts,
+    Change,
+    covers,
+)
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.errors import RequestError, StatusCode, Unsupported
+from iotdb_cluster.server.query.answer import Answer, table_answer
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.sql import account_statements as account_sql
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.passwords import hashed
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.schema import DataType
+
+EVERYWHERE = "root.**"
+TEXT = DataType.TEXT
+
+
+class NoSuchAccount(RequestError):
+    """The user or role does not exist."""
+
+
+class AccountStatements:
+    def __init__(self, node: NodeParts) -> None:
+        self._node = node
+
+    async def carry_out(self, statement: sql.Statement, deadline: Deadline) -> None:
+        """Make a change, after the caller has caught up. Returns when this node has applied it, or raises why not."""
+        if isinstance(statement, account_sql.RevokePrivileges) and statement.only_held:
+            statement = self._narrowed(statement)
+        change = self._change(statement)
+        plan = plan_of(Payload(EntryKind.ACCOUNT, change.encode()))
+        await self._node.group_client.one(META_GROUP, plan, deadline)
+        await self._node.cluster.catch_up(deadline)
+
+    def answer(self, statement: sql.Statement, accounts: Accounts) -> Answer:
+        """The answer to a LIST statement. Raises `NoSuchAccount`, and `Unsupported` for other statements."""
+        unlimited = self._node.context.settings.username
+        match statement:
+            case account_sql.ListUsers():
+                names = sorted({unlimited, *(user.name for user in accounts.users)})
+                return _column("LIST_USER", "user", names)
+            case account_sql.ListRoles():
+                return _column("LIST_ROLE", "role", [role.name for role in accounts.roles])
+            case account_sql.ListPrivileges(account_sql.Grantee.USER, name, path):
+                user = self._user(accounts, name)
+                rows = [
+                    ("" if holder is user else holder.name, line)
+                    for holder in accounts.holders(user)
+                    for line in _granted(holder, path)
+                ]
+                return table_answer([("role", TEXT), ("privilege", TEXT)], rows, "LIST_USER_PRIVILEGE")
+            case account_sql.ListPrivileges(account_sql.Grantee.ROLE, name, path):
+                return _column("LIST_ROLE_PRIVILEGE", "privilege", _granted(_role(accounts, name), path))
+            case account_sql.ListRolesOfUser(name):
+                return _column("LIST_USER_ROLES", "role", self._user(accounts, name).roles)
+            case account_sql.ListUsersOfRole(name):
+                role = _role(accounts, name)
+                users = [user.name for user in accounts.users if role.name in user.roles]
+                return _column("LIST_ROLE_USERS", "user", users)
+        raise Unsupported(f"{type(statement).__name__} is not supported")
+
+    def current_answer(self, statement: sql.Statement, accounts: Accounts) -> Answer:
+        """The answer to a LIST statement of a current client."""
+        match statement:
+            case account_sql.ListPrivileges(grantee, name):
+                is_user = grantee is account_sql.Grantee.USER
+                holder = self._user(accounts, name) if is_user else _role(accounts, name)
+                if name == self._node.context.settings.username:
+                    all_there = (*CURRENT_PRIVILEGES, *GRANT_OPTIONS.values())
+                    holder = Account(name, grants=tuple((EVERYWHERE, privilege) for privilege in all_there))
+                holders = accounts.holders(holder) if is_user else [holder]
+                rows = [
+                    ("" if each is holder and is_user else each.name, *line)
+                    for each in holders
+                    for line in _current_lines(each)
+                ]
+                columns = [("Role", TEXT), ("Path", TEXT), ("Privileges", TEXT), ("GrantOption", DataType.BOOLEAN)]
+                return table_answer(columns, rows, "LIST_USER_PRIVILEGE")
+        found = self.answer(statement, accounts)
+        (column,) = found.columns
+        return replace(found, columns=(replace(column, label=column.label.capitalize()),))
+
+    def _narrowed(self, statement: account_sql.RevokePrivileges) -> account_sql.RevokePrivileges:
+        """The statement without the privileges that the grantee lacks, unless it lacks all."""
+        accounts = self._node.cluster.ready_state().accounts
+        is_user = statement.grantee is account_sql.Grantee.USER
+        holder = self._user(accounts, statement.name) if is_user else _role(accounts, statement.name)
+        held = {privilege for path, privilege in holder.grants if covers(statement.path, path)}
+        revoked = statement.privileges
+        if set(revoked) >= CURRENT_PRIVILEGES.keys():
+            # GRANT ALL does not grant BACKUP, but REVOKE ALL must leave nothing.
+            revoked = (*revoked, BACKUP)
+        narrowed = tuple(privilege for privilege in revoked if privilege in held)
+        return replace(statement, privileges=narrowed or statement.privileges)
+
+    def _change(self, statement: sql.Statement) -> AccountChange:
+        match statement:
+            case account_sql.CreateUser(user, password):
+                if user == self._node.context.settings.username:
+                    raise AccountRefused(f"user {user} already exists")
+                _check_length(user, "a user's name")
+                return AccountChange(Change.CREATE_USER, user, secret=self._secret(password))
+            case account_sql.DropUser(user):
+                self._check_limited(user)
+                return AccountChange(Change.DROP_USER, user)
+            case account_sql.AlterUser(user, password) if user == self._node.context.settings.username:
+                return AccountChange(Change.SET_MAIN_PASSWORD, user, secret=self._secret(password))
+            case account_sql.AlterUser(user, password):
+                known = self._node.cluster.state.accounts.user(user)
+                return AccountChange(Change.SET_PASSWORD, user, secret=self._secret(password, known))
+            case account_sql.CreateRole(role):
+                _check_length(role, "a role's name")
+                return AccountChange(Change.CREATE_ROLE, role)
+            case account_sql.DropRole(role):
+                return AccountChange(Change.DROP_ROLE, role)
+            case account_sql.GrantPrivileges(grantee, name, privileges, path, with_option):
+                if BACKUP in privileges:
+                    self._check_backup_grant(statement)
+                if with_option:
+                    privileges = (*privileges, *[GRANT_OPTIONS[privilege] for privilege in privileges])
+                is_user = self._check_grantee(grantee, name, path)
+                change = Change.GRANT_TO_USER if is_user else Change.GRANT_TO_ROLE
+                return AccountChange(change, name, path, privileges=privileges)
+            case account_sql.RevokePrivileges(grantee, name, privileges, path):
+                is_user = self._check_grantee(grantee, name, path)
+                change = Change.REVOKE_FROM_USER if is_user else Change.REVOKE_FROM_ROLE
+                return AccountChange(change, name, path, privileges=privileges)
+            case account_sql.GrantRole(role, user):
+                self._check_limited(user)
+                return AccountChange(Change.GRANT_ROLE, user, role)
+            case account_sql.RevokeRole(role, user):
+                self._check_limited(user)
+                return AccountChange(Change.REVOKE_ROLE, user, role)
+        raise Unsupported(f"{type(statement).__name__} is not supported")
+
+    def _check_backup_grant(self, statement: account_sql.GrantPrivileges) -> None:
+        self._node.cluster.state.require(Feature.BACKUP_PRIVILEGE)
+        if statement.path not in (paths.ROOT, EVERYWHERE):
+            raise AccountRefused(f"a backup holds all databases: grant {BACKUP} on {EVERYWHERE}, not {statement.path}")
+        if statement.with_option:
+            raise AccountRefused(f"only the main account grants {BACKUP}: leave out WITH GRANT OPTION")
+
+    def _check_grantee(self, grantee: account_sql.Grantee, name: str, path: str) -> bool:
+        """True for a user; raises for a path that nothing can be granted on."""
+        Pattern.of_statement(path)
+        if grantee is account_sql.Grantee.USER:
+            self._check_limited(name)
+        return grantee is account_sql.Grantee.USER
+
+    def _check_limited(self, user: str) -> None:
+        """Raise for the main account, which may do everything."""
+        if user == self._node.context.settings.username:
+            raise AccountRefused(f"{user} is the main account: it cannot be dropped, and may do everything already")
+
+    def _user(self, accounts: Accounts, name: str) -> Account:
+        if name == self._node.context.settings.username:
+            return Account(name, grants=tuple((paths.ROOT, privilege) for privilege in PRIVILEGES))
+        user = accounts.user(name)
+        if user is None:
+            raise NoSuchAccount(f"no such user: {name}")
+        return user
+
+    def _secret(self, password: str, user: Account | None = None) -> str:
+        _check_length(password, "a password")
+        format_number = self._node.cluster.state.format
+        if user is not None and not supports(format_number, Feature.HASH_PARAMETERS):
+            # Nodes of format 4 take the salt for the user's identity, so it must stay.
+            return hashed(password, user.identity)
+        return self._node.context.hasher.new_secret(password, format_number)
+
+
+def check_privileges(names: Sequence[str]) -> None:
+    """Raise 401 for an unknown privilege."""
+    for name in names:
+        if name not in ALL_PRIVILEGES:
+            raise RequestError(f"no such privilege: {name[:60]}", code=StatusCode.SQL_PARSE_ERROR)
+
+
+def _role(accounts: Accounts, name: str) -> Account:
+    role = accounts.role(name)
+    if role is None:
+        raise NoSuchAccount(f"no such role: {name}")
+    return role
+
+
+def _granted(account: Account, path: str | None) -> list[str]:
+    """A line `path : P1 P2` for each path with grants. With `path`, only those that apply there."""
+    found: dict[str, list[str]] = {}
+    for above, privilege in account.grants:
+        if path is None or paths.is_prefix(above, path):
+            found.setdefault(above, []).append(privilege)
+    for privileges in found.values():
+        privileges.sort(key=ALL_PRIVILEGES.index)
+    return [f"{path_text(above)} : {' '.join(privileges)}" for above, privileges in found.items()]
+
+
+def _current_lines(account: Account) -> list[tuple[str, str, bool]]:
+    """The path and the name of each privilege, and whether the account may grant it."""
+    options = {grant for grant in account.grants if grant[1] in GRANT_OPTIONS.values()}
+    return [
+        (path_text(above), privilege, (above, GRANT_OPTIONS.get(privilege)) in options)
+        for above, privilege in account.grants
+        if (above, privilege) not in options
+    ]
+
+
+def _column(operation: str, label: str, names: Iterable[str]) -> Answer:
+    return table_answer([(label, TEXT)], [(name,) for name in names], operation)
+
+
+def _check_length(text: str, what: str) -> None:
+    if len(text) < NAME_MIN_CHARACTERS:
+        raise AccountRefused(f"{what} has at least {NAME_MIN_CHARACTERS} characters")

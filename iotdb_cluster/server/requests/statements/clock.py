@@ -1,0 +1,88 @@
+"""Executes ACCEPT CLOCK, and tells other statements what a jump of the clock means for them."""
+
+from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.cluster.controllers.guarded_time import base_at
+from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.time_base import TimeBase
+from iotdb_cluster.errors import ChangeRunning, MetadataRefused
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.ttl_changes import TtlChanges
+from iotdb_cluster.sql.statements import AcceptClock
+from iotdb_cluster.types.datetimes import utc_text
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.wording import counted
+
+CONFIRMATION_MS = 15 * 60_000
+"""The time in ACCEPT CLOCK may differ from the clock by so much. So an old script cannot accept a later jump."""
+RULES_NAMED_MAX = 20
+NOTABLE_DELAY = 0.01
+"""SET TTL warns if expiry is behind the clock by more than this share of the TTL."""
+
+
+async def accept_clock(update: UpdateContext, statement: AcceptClock) -> None:
+    """Trust the clock as it is, and expire by it. Unless the statement names that time, only say what this would do."""
+    try:
+        await _accept_once(update, statement)
+    except ChangeRunning:
+        # The leader has recorded the time meanwhile, as it does right after a jump. Nothing has changed yet.
+        await _accept_once(update, statement)
+
+
+async def _accept_once(update: UpdateContext, statement: AcceptClock) -> None:
+    node = update.node
+    time_ns = await agreed_time_ns(node.context, node.cluster)
+    await node.cluster.catch_up(update.deadline)
+    state = node.cluster.ready_state()
+    state.require(Feature.GUARDED_TIME)
+    base = base_at(node.context, node.cluster, time_ns)
+    if statement.time is None and not base.ahead_ms:
+        update.warn("expiry follows the clock already, so there is nothing to accept")
+        return
+    if statement.time is None or abs(statement.time // state.precision.per_ms - base.clock_ms) > CONFIRMATION_MS:
+        raise MetadataRefused(
+            f"nothing has changed yet. The cluster's clock shows {utc_text(base.clock_ms)}, and expiry trusts "
+            f"{utc_text(base.trusted_ms)}. Accepting the clock deletes {_points_at_stake(update, base)}. "
+            f"If the clock is right, run ACCEPT CLOCK AT {utc_text(base.clock_ms)}"
+        )
+    payload = TimeBase.trusting(base.clock_ms).payload_after(state.time_base)
+    await node.group_client.one(META_GROUP, plan_of(payload), update.deadline)
+    await TtlChanges(node.context, node.cluster, node.group_client).expire_all(update.deadline)
+
+
+def _points_at_stake(update: UpdateContext, base: TimeBase) -> str:
+    rules = [(path, ttl_ms) for path, ttl_ms in update.node.cluster.state.ttls.entries if ttl_ms != FOR_EVER]
+    if not rules or base.ahead_ms <= 0:
+        return "no points"
+    parts = [
+        f"of {update.session.rules.path_text(path)} before {utc_text(base.clock_ms - ttl_ms)}"
+        for path, ttl_ms in rules[:RULES_NAMED_MAX]
+    ]
+    if len(rules) > RULES_NAMED_MAX:
+        parts.append(f"and those of {counted(len(rules) - RULES_NAMED_MAX, 'more TTL')} (SHOW ALL TTL)")
+    return f"the points {', '.join(parts)}"
+
+
+def warning_of_ignored_jump(node: NodeParts, ttl_ms: int) -> str:
+    """For SET TTL, which deletes less than its author may expect. Empty if the delay hardly matters."""
+    base = node.cluster.state.time_base
+    if base is None or base.ahead_ms <= NOTABLE_DELAY * ttl_ms:
+        return ""
+    return (
+        f"the TTL counts back from {utc_text(base.trusted_ms)} for now, although the clock shows "
+        f"{utc_text(base.clock_ms)}: the cluster was off, or its clock has jumped. Expiry catches up after a day of "
+        "running time, or at once with ACCEPT CLOCK"
+    )
+
+
+def check_now_for_delete(node: NodeParts) -> None:
+    """Raise `MetadataRefused` if `now()` may be far off. A nightly DELETE of old points would then delete all."""
+    base = base_at(node.context, node.cluster, node.context.clock.wall_ns())
+    if base.is_in_doubt:
+        raise MetadataRefused(
+            f"nothing was deleted, because now() may be wrong: this node's clock shows {utc_text(base.clock_ms)}, but "
+            f"the cluster trusts {utc_text(base.trusted_ms)}. Write a date instead of now(), or correct the clock. "
+            "If it is right, run ACCEPT CLOCK"
+        )

@@ -1,0 +1,346 @@
+"""Executes CREATE, ALTER, DROP and SHOW of continuous queries, and warns of other statements that affect them."""
+
+from collections.abc import Iterable
+from typing import assert_never
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
+from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
+from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of
+from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
+    ContinuousQueryAdded,
+    ContinuousQueryDropped,
+    ContinuousQueryStep,
+    ContinuousQueryTakenOver,
+    LossesCleared,
+    RulesAdded,
+)
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import ChangeRunning, MetadataRefused, NoLeader, OutcomeUnknown, PathNotFound
+from iotdb_cluster.server.query.answer import Answer, Cell, table_answer
+from iotdb_cluster.server.query.functions.evaluation import needs_all_rows
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
+from iotdb_cluster.server.query.plan.scope_binder import has_aggregate
+from iotdb_cluster.server.query.plan.weighted_clauses import calls_of
+from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
+from iotdb_cluster.server.requests.continuous.parts import RULES, check_items, patterns_of
+from iotdb_cluster.server.requests.continuous.reach import reach_of
+from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.continuous.targets import SharedTarget
+from iotdb_cluster.server.requests.into.targets import target_patterns
+from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, MAINTAIN, READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.requests.statements.short_ttls import short_ttl_warnings
+from iotdb_cluster.server.requests.ttl_changes import databases_of_rule
+from iotdb_cluster.sql.continuous import (
+    ClearContinuousQueryLosses,
+    ContinuousQueryChange,
+    CreateContinuousQuery,
+    DropContinuousQuery,
+    TakeOverContinuousQuery,
+)
+from iotdb_cluster.sql.expressions import paths_in
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.datetimes import time_text
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.paths import ROOT, split_series
+from iotdb_cluster.types.patterns import BELOW, overlap
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.time_zones import zone_of
+
+USE_CQ = "USE_CQ"
+
+PATTERNS_MAX = 4_096
+DEVICE_PATTERNS_MAX = 256
+"""Each node compares the patterns of all queries with every database that changes. So their number is limited."""
+
+_ATTEMPTS = 5
+"""A new query is checked so often if others are created or dropped at the same time."""
+
+_SHORT_RISE_GAP = (
+    "increase leaves out the rise across a gap of more than a day, because a node still runs an earlier release. "
+    "Give it a 'max_gap', or create the query again after the upgrade"
+)
+
+_TEXT_COLUMNS = "CQId", "Query", "State", "ComputedUntil", "LastError", "Creator", "WaitingExpiry"
+_COLUMNS = (*((name, DataType.TEXT) for name in _TEXT_COLUMNS), ("Losses", DataType.INT32))
+_LOSS_COLUMNS = "CQId", "From", "To", "Reason"
+
+
+class ContinuousQueryChanges:
+    """Executes one statement."""
+
+    def __init__(self, node: NodeParts, session: Session) -> None:
+        self._node = node
+        self._session = session
+        self._permissions = Permissions(node, session)
+
+    async def carry_out(self, statement: ContinuousQueryChange) -> list[str]:
+        """Returns warnings, of which some may be empty."""
+        await self._node.cluster.catch_up(self._node.context.write_deadline())
+        self._permissions.require(USE_CQ, [ROOT])
+        state = self._node.cluster.ready_state()
+        state.require(Feature.CONTINUOUS_QUERIES)
+        match statement:
+            case CreateContinuousQuery():
+                return await self._create(statement)
+            case DropContinuousQuery(name):
+                # Raised here, a refusal has the code that clients of IoTDB know.
+                state.continuous_queries.named(name)
+                await self._enter(ContinuousQueryDropped(name))
+                return [_warning_of_drop(state, name, self._node.context.settings.ttl_check_interval_ms)]
+            case TakeOverContinuousQuery(name):
+                state.require(Feature.QUERY_UPKEEP)
+                query, login = state.continuous_queries.named(name), self._session.login
+                self._permissions.require(READ_TIMESERIES, query.reads)
+                self._permissions.require(INSERT_TIMESERIES, query.writes)
+                await self._enter(ContinuousQueryTakenOver(name, query.created, login.user, login.identity))
+            case ClearContinuousQueryLosses(name):
+                state.require(Feature.QUERY_UPKEEP)
+                self._permissions.require(MAINTAIN, [ROOT])
+                if not state.continuous_queries.losses_of(name):
+                    state.continuous_queries.named(name)
+                await self._enter(LossesCleared(name))
+            case _:
+                assert_never(statement)
+        return []
+
+    async def _create(self, statement: CreateContinuousQuery) -> list[str]:
+        node = self._node
+        _check_body(statement)
+        created = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
+        query = self._new(statement, created)
+        check_size(query)
+        state = node.cluster.ready_state()
+        if any(call.option("restarts") for call in calls_of(statement.query)):
+            state.require(Feature.METER_QUERIES)
+        warnings = []
+        if query.reach.rise_gap and not supports(state.format, Feature.METER_QUERIES):
+            query = query._replace(reach=query.reach._replace(rise_gap=0))
+            warnings.append(_SHORT_RISE_GAP)
+        targets = await ContinuousQueryRun(node, query).targets()
+        has_targets = any(part.copies for part in await targets.bind(range(1)))
+        for error in targets.left_out.values():
+            if isinstance(error, SharedTarget):
+                raise error
+        if targets.left_out and not has_targets:
+            raise ExpressionRefused(f"CQ: No series can be computed; {targets.describe_left_out()}")
+        if self._session.rules.needs_match and not has_targets:
+            raise PathNotFound(
+                "the query finds no series. It is in the current dialect, where ** matches all below a path"
+            )
+        deadline = node.context.write_deadline()
+        await add_query(node, query, deadline)
+        await node.cluster.catch_up(deadline)
+        warnings += short_ttl_warnings(node, node.cluster.state.databases, query.name)
+        return [targets.describe_left_out(), *warnings]
+
+    def _new(self, statement: CreateContinuousQuery, created: int) -> ContinuousQuery:
+        """`created` is the time of `now()` in each run of the query, and FILL begins there at the latest."""
+        unit, session = statement.schedule.unit, self._session
+        look_back = 0
+        if unit != statement.schedule.step:
+            # A day may have 25 hours, so one more is added.
+            days = 31 * unit.months + unit.days + bool(unit.months or unit.days)
+            look_back = min(days * self._node.precision.per_day + unit.fixed, ALL_TIMES.last)
+        return ContinuousQuery(
+            name=statement.name,
+            statement=statement.text,
+            user=session.user,
+            identity=session.login.identity,
+            time_zone=session.time_zone,
+            created=created,
+            look_back=look_back,
+            reads=tuple(patterns_of(statement.query)),
+            writes=target_patterns(statement.query),
+            reach=reach_of(statement.query, self._node.precision),
+        )
+
+    async def _enter(self, step: ContinuousQueryStep) -> None:
+        deadline = self._node.context.write_deadline()
+        await self._node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+        await self._node.cluster.catch_up(deadline)
+
+
+async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline) -> None:
+    """Check a query against the others here, and enter it. So the replicas only compare a digest."""
+    for attempts_left in reversed(range(_ATTEMPTS)):
+        await node.cluster.catch_up(deadline)
+        state = node.cluster.ready_state()
+        if query.reach.max_gap:
+            state.require(Feature.WEIGHTED_QUERIES)
+        if query.reach.rise_gap:
+            state.require(Feature.METER_QUERIES)
+        state.continuous_queries.check_new(query)
+        step: ContinuousQueryStep = RulesAdded((query,))
+        if supports(state.format, Feature.QUERY_UPKEEP):
+            step = ContinuousQueryAdded(query, state.continuous_queries.digest, _with_expired_results(state, query))
+        try:
+            return await node.group_client.one(META_GROUP, continuous_query_plan(step), deadline)
+        except ChangeRunning:  # `PlanOutdated`, which has only its code if another node leads the meta group
+            if not attempts_left:
+                raise
+
+
+def check_size(query: ContinuousQuery) -> None:
+    for patterns, what in ((query.reads, "reads"), (query.writes, "writes")):
+        _check_count(len(patterns), PATTERNS_MAX, f"{what} {len(patterns)} paths")
+        devices = {split_series(pattern)[0] for pattern in patterns}
+        _check_count(len(devices), DEVICE_PATTERNS_MAX, f"{what} below {len(devices)} paths")
+
+
+def warning_of_dropped_user(before: MetaState, user: str) -> str:
+    """For DROP USER, given the state before it."""
+    queries = before.continuous_queries.queries
+    names = [query.name for query in queries if query.user == user and before.accounts.has_user(user, query.identity)]
+    if not names:
+        return ""
+    return (
+        f"continuous queries of {user} have stopped: {', '.join(names)}. Take each one over with "
+        f"ALTER CQ {names[0]} OWNER TO CURRENT_USER, or drop it"
+    )
+
+
+def warning_of_waiting_expiry(after: MetaState, rule: str) -> str:
+    """For SET TTL, given the state after it."""
+    guards = filter(None, map(after.continuous_queries.guard_of, databases_of_rule(after, rule)))
+    names = sorted({name for guard in guards for name in guard.waits_for})
+    if not names:
+        return ""
+    return (
+        f"expired points stay until these continuous queries have read them: {', '.join(names)}. "
+        "SHOW CONTINUOUS QUERIES has their progress"
+    )
+
+
+def _warning_of_drop(before: MetaState, name: str, interval_ms: int) -> str:
+    waiting = [guard.database for guard in before.continuous_queries.guarded if name in guard.waits_for]
+    if not waiting:
+        return ""
+    return (
+        f"expired points of {_paths_text(waiting)} have waited for {name}. They are deleted in "
+        f"{interval_ms / 1_000:g} s, unless you create another query that reads them, or run UNSET TTL"
+    )
+
+
+def _paths_text(paths: Iterable[str]) -> str:
+    return ", ".join(map(current_path_text, paths))
+
+
+def _check_body(statement: CreateContinuousQuery) -> None:
+    query = statement.query
+    selected = [item.expression for item in query.items]
+    if needs_all_rows(*selected, query.where, query.having):
+        raise ExpressionRefused("CQ: Functions such as diff depend on other windows. Apply them to the results.")
+    if query.grouping is None and any(map(has_aggregate, selected)):
+        raise ExpressionRefused("CQ: Aggregates need windows, such as GROUP BY(1h).")
+    # The patterns are counted before they are made, because each path is combined with each one after FROM.
+    count = len(paths_in(*selected, query.where, query.having)) * len(query.prefixes)
+    _check_count(count, PATTERNS_MAX, f"reads {count} paths")
+    Binder(query, RULES, StatementCache())  # It refuses what is invalid whatever the series are.
+    check_items(query)
+
+
+def _check_count(count: int, limit: int, what: str) -> None:
+    if count > limit:
+        raise MetadataRefused(f"CQ: The query {what}, and the limit is {limit}. Use wildcards, or several queries.")
+
+
+def _with_expired_results(state: MetaState, new: ContinuousQuery) -> tuple[str, ...]:
+    """The queries before a new one that may have results which have expired, but can be computed again."""
+    queries = state.continuous_queries
+    expiring = [database for database in state.databases if has_ttl(state, database)]
+    expiring += [rule.removesuffix(BELOW) for rule, time in queries.expired if time != LEAST_TIME]
+    patterns = [path + BELOW for path in dict.fromkeys(expiring)]
+    return tuple(sorted(query.name for query in queries.upstream_of(new) if overlap(query.writes, patterns)))
+
+
+# -- SHOW --------------------------------------------------------------------------------------------------------------
+
+
+async def show_continuous_queries(node: NodeParts, session: Session, deadline: Deadline) -> Answer:
+    state = await _permitted_state(node, session, deadline)
+    if not state.continuous_queries.queries:
+        return table_answer(_COLUMNS, [])
+    now = node.precision.from_ns(await agreed_time_ns(node.context, node.cluster))
+    if supports(state.format, Feature.WAITING_EXPIRY):
+        state = await _with_reported_changes(node, now, deadline)
+    queries, zone = state.continuous_queries, zone_of(session.time_zone)
+    pending = PendingWindows(queries, state.precision, now)
+    rows: list[tuple[Cell, ...]] = []
+    for query in queries.queries:
+        has_begun = query.first_pending != ALL_TIMES.first
+        waiting = [current_path_text(guard.database) for guard in queries.guarded if query.name in guard.waits_for]
+        rows.append(
+            (
+                query.name,
+                query.statement,
+                "STOPPED" if is_stopped(state, query) else "ACTIVE",
+                time_text(pending.computed_until(query), zone, state.precision) if has_begun else None,
+                error_of(state, query) or None,
+                query.user,
+                ", ".join(waiting) or None,
+                len(queries.losses_of(query.name)),
+            )
+        )
+    return table_answer(_COLUMNS, rows)
+
+
+async def show_losses(node: NodeParts, session: Session, deadline: Deadline) -> Answer:
+    state, zone = await _permitted_state(node, session, deadline), zone_of(session.time_zone)
+    rows: list[tuple[Cell, ...]] = [
+        (loss.owner, *(time_text(time, zone, state.precision) for time in (loss.first, loss.last)), reason_of(loss))
+        for loss in sorted(state.continuous_queries.losses, key=lambda loss: (loss.owner, loss.first))
+    ]
+    return table_answer([(name, DataType.TEXT) for name in _LOSS_COLUMNS], rows)
+
+
+async def _permitted_state(node: NodeParts, session: Session, deadline: Deadline) -> MetaState:
+    await node.cluster.catch_up(deadline)
+    Permissions(node, session).require(USE_CQ, [ROOT])
+    return node.cluster.ready_state()
+
+
+async def _with_reported_changes(node: NodeParts, now: int, deadline: Deadline) -> MetaState:
+    """A state in which no query looks done while a data group has yet to report points for it.
+
+    A data group that does not respond in time cannot be counted. The statement is needed most during such a fault.
+    """
+    expiries = GuardedExpiries(node.context, node.cluster, node.group_client)
+    patience = expiries.patience(deadline)
+    confirmed: set[str] = set()
+    while True:
+        state = node.cluster.ready_state()
+        unconfirmed = {path: until for path, until in _seemingly_done(state, now).items() if path not in confirmed}
+        if not unconfirmed or patience.has_passed(node.context.clock.now_ms()):
+            return state
+        try:
+            for database, until in unconfirmed.items():
+                if await expiries.has_reported(database, until, patience):
+                    confirmed.add(database)
+        except (NoLeader, OutcomeUnknown):
+            return state
+        if not confirmed.issuperset(unconfirmed):
+            await expiries.pause_for_reports()
+        await node.cluster.catch_up(deadline)
+
+
+def _seemingly_done(state: MetaState, now: int) -> dict[str, int]:
+    """The databases that a query without known due work reads, each with the last time that it has computed."""
+    pending = PendingWindows(state.continuous_queries, state.precision, now)
+    found: dict[str, int] = {}
+    for query in state.continuous_queries.queries:
+        schedule = pending.schedule_of(query)
+        if pending.is_behind(query) or not schedule.due(now):
+            continue
+        for database in filter(query.reads_from, state.databases):
+            found[database] = max(found.get(database, ALL_TIMES.first), schedule.end_of(schedule.due(now) - 1) - 1)
+    return found

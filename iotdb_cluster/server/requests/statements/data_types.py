@@ -1,0 +1,89 @@
+"""Executes ALTER TIMESERIES ... SET DATA TYPE."""
+
+from collections.abc import Mapping, Sequence
+
+from iotdb_cluster.errors import ChangeRunning, MetadataRefused, PathNotFound, RequestError
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.widening import RoundedPoint, TypeChange, Widening
+from iotdb_cluster.sql.statements import SetDataType
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.widening import can_widen
+
+_ATTEMPTS = 3
+_RECIPE = 'see "Change a type" in docs/corrections.md'
+
+
+class DataTypeChange:
+    """Checks all series of a pattern before it changes any. Those that have the type already stay as they are."""
+
+    def __init__(self, update: UpdateContext, statement: SetDataType) -> None:
+        self._update = update
+        self._statement = statement
+        self._node = update.node
+        self._rules = update.session.rules
+        self._permissions = Permissions(update.node, update.session)
+        self._needed: set[str] = set()
+        """The series that any attempt has found with another type."""
+
+    async def carry_out(self) -> None:
+        """After a concurrent change or write, the next attempt finds out what has happened."""
+        changes = await self._changes()
+        for _ in range(_ATTEMPTS):
+            try:
+                rounded = await Widening(self._node, changes).run(skips_rounded=False)
+            except ChangeRunning:
+                changes = await self._changes()
+                continue
+            if rounded:
+                raise self._refusal(self._why_rounded(rounded), changes)
+            self._warn_of_pipes()
+            return
+        raise self._refusal("somebody else changes these series at the same time: run the statement again", changes)
+
+    async def _changes(self) -> list[TypeChange]:
+        context = self._node.context
+        catalog = CatalogReader(self._node, QueryContext(0, context.clock, context.settings, CONSISTENCY_STRONG))
+        pattern = self._statement.pattern
+        # A widening cannot be undone. So a path never means the series below it, not even in the 2020 dialect.
+        matches = [known.schema for known in (await catalog.named([pattern]))[pattern]]
+        if not matches:
+            raise PathNotFound(f"Path [{pattern}] does not exist")
+        self._permissions.require(CREATE_TIMESERIES, [series.path for series in matches])
+        changes = [self._change_of(series) for series in matches if series.type_name != self._statement.data_type]
+        self._needed.update(change.path for change in changes)
+        self._update.affected += [change.path for change in changes]
+        return changes
+
+    def _change_of(self, series: TimeseriesSchema) -> TypeChange:
+        wanted = DataType.__members__.get(self._statement.data_type)
+        if wanted is None or not can_widen(series.logical_type or series.data_type, wanted):
+            raise MetadataRefused(
+                f"{self._rules.path_text(series.path)} is {series.type_name}, and cannot become "
+                f"{self._statement.data_type} in place. SET DATA TYPE only widens INT32 to INT64, and INT32, INT64 or "
+                f"FLOAT to DOUBLE. For other types, {_RECIPE}"
+            )
+        return TypeChange(series.path, series.data_type, wanted)
+
+    def _why_rounded(self, rounded: Mapping[str, RoundedPoint]) -> str:
+        path, point = min(rounded.items())
+        may_read = self._permissions.is_unlimited or self._permissions.on_paths(READ_TIMESERIES)(path)
+        which = f"the integer {point.value} at time {point.time}" if may_read else "an integer beyond 2^53"
+        others = f", and so have {len(rounded) - 1} more series" if len(rounded) > 1 else ""
+        return f"{self._rules.path_text(path)} has {which}, which DOUBLE would round{others}. Keep INT64, or {_RECIPE}"
+
+    def _refusal(self, cause: str, unchanged: Sequence[TypeChange]) -> RequestError:
+        changed = len(self._needed) - len(unchanged)
+        outcome = f"{changed} of the {len(self._needed)} series have the new type" if changed else "Nothing was changed"
+        return MetadataRefused(f"{cause}. {outcome}")
+
+    def _warn_of_pipes(self) -> None:
+        for pipe in self._node.cluster.ready_state().pipes.incoming:
+            if any(is_prefix(pipe.target.path, path) for path in self._needed):
+                self._update.warn(
+                    f"the pipe {pipe.name} writes to {self._rules.path_text(pipe.target.path)}, and leaves out a "
+                    "series whose type is narrower at its edge: make sure that the edge has the new type, too"
+                )

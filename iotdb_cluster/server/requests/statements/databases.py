@@ -1,0 +1,205 @@
+"""Executes the statements about whole databases: CREATE, ALTER and DROP DATABASE, the TTLs, and FLUSH."""
+
+from collections.abc import Sequence
+
+from iotdb_cluster.errors import (
+    MetadataRefused,
+    PathIllegal,
+    PathNotFound,
+    RequestError,
+    StatusCode,
+    StorageGroupExists,
+    StorageGroupsBelow,
+)
+from iotdb_cluster.protocol.payloads.entries import encode_close_file
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
+from iotdb_cluster.server.requests.pipes.statements import warning_of_dropped_sources, warning_of_holding_pipes
+from iotdb_cluster.server.requests.statements.clock import warning_of_ignored_jump
+from iotdb_cluster.server.requests.statements.continuous_queries import warning_of_waiting_expiry
+from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
+from iotdb_cluster.server.requests.statements.short_ttls import short_ttl_warnings
+from iotdb_cluster.server.requests.statements.ttl_warnings import coverage_warning, unit_warning
+from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.ttl_changes import TtlChanges, databases_of_rule
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.entries import CloseFile
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.patterns import BELOW, Pattern
+from iotdb_cluster.types.plans import FOR_EVER, PlanKind
+from iotdb_cluster.types.ttl_rules import check_rule
+
+_LONGEST_DATABASE = 64
+"""The longest path that Apache IoTDB 2 gives to a database."""
+
+
+class DatabaseStatements:
+    def __init__(self, update: UpdateContext) -> None:
+        self._update = update
+        self._node = update.node
+        self._writes = update.writes
+        self._rules = update.session.rules
+        self._finder = update.finder
+        self._deadline = update.deadline
+        self._created: set[str] = set()
+        """The databases of CREATE DATABASE. That they have no device yet needs no warning."""
+
+    async def create(self, statement: sql.CreateDatabase) -> None:
+        await self._create(statement.database, statement.groups)
+        self._warn_of_attributes(statement.unknown_attributes)
+
+    async def alter(self, statement: sql.AlterDatabase) -> None:
+        await self._spread(statement.database, statement.groups)
+        self._warn_of_attributes(statement.unknown_attributes)
+
+    async def _create(self, path: str, groups: int | None) -> None:
+        if self._rules.refuses_existing:
+            await self._check_new(path)
+        paths.check_database(path)
+        if groups is not None:
+            state = await self._finder.sync_meta()
+            if path in state.databases:
+                self._update.warn(f"{path} exists already and stays as it is: ALTER DATABASE changes its data groups")
+            elif not supports(state.format, Feature.SPREAD_DATABASES) and groups != 1:
+                self._update.warn(
+                    f"{path} is not spread, because the upgrade is not finished: run ALTER DATABASE afterwards"
+                )
+                groups = None
+        await self._writes.databases.create(path, self._deadline, groups)
+        self._created.add(path)
+
+    async def _check_new(self, path: str) -> None:
+        if len(path) > _LONGEST_DATABASE:
+            raise PathIllegal(
+                f"{path} is not a legal path, because the length of database name shall not exceed {_LONGEST_DATABASE}"
+            )
+        if path == paths.ROOT:
+            raise PathIllegal(
+                "root is not a legal path, because the database name in tree model must start with 'root.'."
+            )
+        paths.check_database(path)
+        state = await self._finder.sync_meta()
+        above = state.database_of(path)
+        if above is not None:
+            raise StorageGroupExists(f"{above} has already been created as database")
+        if state.databases_below(path):
+            raise StorageGroupsBelow(f"some children of {path} have already been created as database")
+
+    async def _spread(self, path: str, groups: int) -> None:
+        state = await self._finder.sync_meta()
+        if path not in state.databases:
+            raise PathNotFound(f"{path} is not a database: SHOW DATABASES lists them")
+        await self._writes.databases.spread(path, groups, self._deadline)
+        if groups != 1 and state.placement.most_groups(path) == 1:
+            self._update.warn(
+                f"clients of IoTDB 0.10 that compute the slot of {path} from its name can still read and write it, "
+                "but pullSnapshot of that slot fails from now on. Other clients need no change"
+            )
+
+    def _warn_of_attributes(self, unknown: Sequence[str]) -> None:
+        for name in unknown:
+            self._update.warn(
+                f"{name[:60]} is no attribute of a database, and was ignored. "
+                "Only TTL and DATA_REGION_GROUP_NUM have an effect"
+            )
+
+    async def drop(self, patterns: Sequence[str]) -> None:
+        """Delete databases with everything in them."""
+        state = await self._finder.sync_meta()
+        restoring = [each.path for each in state.backups.restores if not each.is_done]
+        # A DROP that is repeated after a timeout waits for the purge of the first one.
+        ended = state.unknown_databases.found.union(state.generations.purges)
+        known = dict.fromkeys((*state.databases, *restoring, *sorted(each.database for each in ended)))
+        if self._rules.drops_by_pattern:
+            wanted = [Pattern.of_statement(pattern) for pattern in patterns]
+            found = [path for path in known if any(each.matches(path) for each in wanted)]
+            if not found:
+                raise PathNotFound(f"Path [{', '.join(patterns)}] does not exist")
+            self._update.warn_of_unmatched(
+                [each.path for each in wanted if not any(map(each.matches, found))], "database"
+            )
+        else:
+            found = list(dict.fromkeys(patterns))
+            for path in found:
+                if path not in known:
+                    raise MetadataRefused(f"{path} is not a database; nothing was deleted")
+        self._update.affected += found
+        await self._writes.databases.drop(found, self._deadline)
+        self._update.warn(warning_of_dropped_sources(state, found))
+
+    # -- times to live -----------------------------------------------------------------------------------------------
+
+    async def set_ttl(self, statement: sql.SetTtl) -> None:
+        await self._change_ttl(statement.database, statement.ttl_ms)
+        await self._warn_of_ttl(statement)
+
+    async def unset_ttl(self, path: str) -> None:
+        await self._change_ttl(path, None)
+
+    async def _change_ttl(self, path: str, ttl_ms: int | None) -> None:
+        state = await self._finder.sync_meta()
+        if self._rules.is_strict:
+            paths.check_database(path)
+            if path not in state.databases:
+                raise MetadataRefused(f"{path} is not a database")
+        check_rule(path)
+        if ttl_ms is not None and not path.endswith(BELOW) and state.database_of(path) not in (None, path):
+            series = {each.path for each in (await self._finder.find([path]))[path]}
+            devices = {paths.split_series(each)[0] for each in series}
+            parent = paths.split_series(path)[0]
+            if parent in devices and path not in devices:
+                raise MetadataRefused(
+                    f"{path} is not a device, but a series. A TTL governs all series of a device: "
+                    f"set it to {self._rules.path_text(parent)}"
+                )
+            if devices and path not in devices:
+                raise MetadataRefused(f"{path} is not a device. A TTL needs one, or a pattern such as {path}{BELOW}")
+        node = self._node
+        await TtlChanges(node.context, node.cluster, node.group_client).set(path, ttl_ms, self._deadline)
+        self._update.warn(warning_of_waiting_expiry(self._node.cluster.ready_state(), path))
+        self._update.warn(warning_of_holding_pipes(self._node, path))
+        for warning in short_ttl_warnings(node, databases_of_rule(node.cluster.ready_state(), path)):
+            self._update.warn(warning)
+
+    async def _warn_of_ttl(self, statement: sql.SetTtl) -> None:
+        if statement.ttl_ms != FOR_EVER and statement.database not in self._created:
+            self._update.warn(warning_of_ignored_jump(self._node, statement.ttl_ms))
+        if warning := unit_warning(statement, self._rules):
+            self._update.warn(warning)
+        if statement.database not in self._created:
+            state, probe = self._node.cluster.ready_state(), SchemaProbe(self._node, self._update.session)
+            if warning := await coverage_warning(statement, state, probe, self._rules):
+                self._update.warn(warning)
+
+    # -- flushing ----------------------------------------------------------------------------------------------------
+
+    async def flush(self, databases: Sequence[str]) -> None:
+        """Write the points in memory to files, for these databases or for all.
+
+        Returns when the replicas of this node have done so. The others begin at the same entry of their log.
+        """
+        state = await self._finder.sync_meta()
+        for path in databases:
+            if path not in state.databases:
+                raise RequestError(f"{path} is not a database", code=StatusCode.NOT_STORAGE_GROUP_ERROR)
+        by_group: dict[GroupId, list[bytes]] = {}
+        for path in databases or state.databases:
+            for region in self._node.cluster.ready_table().regions_of(path):
+                by_group.setdefault(region.group, []).append(_close_file(path))
+        for group, plans in sorted(by_group.items()):
+            for outcome in await self._node.group_client.leader(group, plans, self._deadline):
+                # A data group learns of a database with its first series. Without series, there is nothing to
+                # write.
+                if outcome is not None and outcome.code != StatusCode.STORAGE_GROUP_ERROR:
+                    raise outcome
+        for group in by_group:
+            member = self._node.groups.serving(group)
+            if member is not None:
+                await member.catch_up(self._deadline, CONSISTENCY_STRONG)
+                await member.flushing.flush_up_to(member.applied.index, self._deadline)
+
+
+def _close_file(database: str) -> bytes:
+    """The plan by which a data group's leader enters a CLOSE_FILE."""
+    return bytes((PlanKind.CLOSE_FILE,)) + encode_close_file(CloseFile(database, is_sequence=True))

@@ -1,0 +1,329 @@
+"""Executes the SQL statements of sessions: queries, and changes of data and accounts."""
+
+import re
+from collections.abc import Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
+
+import structlog
+
+from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
+from iotdb_cluster.server.query.answer import Answer
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.cursors import OpenQueries, OpenQuery
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.plan.planner import QueryPlanner
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.query.show.schema import SchemaListing
+from iotdb_cluster.server.query.show.server import show_server
+from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.into.changes import IntoChanges
+from iotdb_cluster.server.requests.into.select_into import SelectInto
+from iotdb_cluster.server.requests.jobs import show_jobs
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
+from iotdb_cluster.server.requests.pipes.statements import show_pipe_losses, show_pipes
+from iotdb_cluster.server.requests.refusals import record_refusals, show_refused_writes
+from iotdb_cluster.server.requests.sessions import Session, Sessions
+from iotdb_cluster.server.requests.statements.accounts import AccountStatements
+from iotdb_cluster.server.requests.statements.continuous_queries import show_continuous_queries, show_losses
+from iotdb_cluster.server.requests.statements.dialect_warnings import DialectComparison, dialect_warnings
+from iotdb_cluster.server.requests.statements.heavy_statements import HeavyStatements, value_count_of
+from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
+from iotdb_cluster.server.requests.statements.updates import UpdateExecutor
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.account_statements import AccountQuery
+from iotdb_cluster.sql.parser.statements import parse
+from iotdb_cluster.sql.tree import ExplainQuery, Query
+from iotdb_cluster.types.time_zones import zone_of
+
+log = structlog.get_logger()
+
+PART_VALUES = 100_000
+"""A batch writes its INSERTs after so many values, because parsed values take 60 times the memory of their text."""
+
+_INSERT = re.compile(r"\s*insert\b", re.IGNORECASE)
+
+
+class QueryInBatch(RequestError):
+    code = StatusCode.QUERY_NOT_ALLOWED
+
+
+class BatchResult(NamedTuple):
+    """The outcome of each statement of a batch, and the warnings about all of them."""
+
+    outcomes: list[Outcome]
+    warnings: list[str]
+
+
+class Statements:
+    """Thread-safe. Queries stay open until they end, are closed, or their session ends."""
+
+    def __init__(self, node: NodeParts, writes: Writes, sessions: Sessions) -> None:
+        self._node = node
+        self._writes = writes
+        settings = node.context.settings
+        self.queries = OpenQueries(
+            node.context.clock, max_count=settings.query_open_max_count, idle_ms=settings.reader_idle_ms
+        )
+        self._running = RunningQueries(node, self.queries)
+        self._heavy = HeavyStatements(node.context.admission)
+        sessions.on_end = self.queries.end_session
+
+    def parsed(self, text: str, session: Session, *, tree_code: StatusCode | None = None) -> sql.Statement:
+        """Parse a statement. `tree_code` is the error code for a text that parses but makes no sense."""
+        self._heavy.before_parsing([text], session.user)
+        try:
+            return self._parsed(text, session, tree_code)
+        except RequestError as error:
+            if _INSERT.match(text):
+                record_refusals(self._node, session, [error])
+            raise
+
+    def _parsed(self, text: str, session: Session, tree_code: StatusCode | None = None) -> sql.Statement:
+        try:
+            zone, node = zone_of(session.time_zone), self._node
+            return parse(text, session.rules, zone=zone, now=node.now(), precision=node.precision)
+        except SqlTreeRefused as refusal:
+            if tree_code is not None:
+                refusal.code = tree_code
+            raise
+
+    def new_context(self, session: Session, timeout_ms: int | None = None) -> QueryContext:
+        """The context of one more statement: its id, deadline and memory limit."""
+        context = self._node.context
+        zone = zone_of(session.time_zone)
+        return QueryContext(
+            self.queries.new_id(),
+            context.clock,
+            context.settings,
+            session.consistency,
+            zone,
+            self._node.precision,
+            timeout_ms,
+            others=context.large_queries,
+        )
+
+    async def query(
+        self,
+        statement: sql.Statement,
+        text: str,
+        session: Session,
+        statement_id: int,
+        fetch_size: int | None,
+        timeout_ms: int | None = None,
+    ) -> tuple[int, Answer, Sequence[Rows]]:
+        """Start a query; returns its number, its answer and the first page. It stays open for further pages.
+
+        `text` is the statement as SHOW QUERIES lists it.
+        """
+        context = self.new_context(session, timeout_ms)
+        context.is_abandoned = session.is_abandoned
+        query = OpenQuery(
+            context, session.id, statement_id, session.user, self._running.begun(context.id, text, session)
+        )
+        is_urgent = isinstance(statement, sql.ShowInfo) and statement.what == "queries"
+        self.queries.add(query, is_urgent=is_urgent)
+
+        async def begin() -> tuple[int, Answer, Sequence[Rows]]:
+            # Other nodes may get a call to close readers late. So those of a failed attempt end with the query.
+            if query.answer is not None:
+                for pages in query.answer.pages:
+                    pages.close()
+            differences = await DialectComparison(self._node, session).of_statement(statement, text)
+            answer = await self._answer(statement, text, context, session, differences)
+            if differences:
+                answer = replace(answer, warnings=dialect_warnings(differences))
+            query.answer = answer
+            first_page = await query.page(fetch_size or 0, self._node.page_max_bytes)
+            return query.id, _with_assumptions(answer, context, session), first_page
+
+        async def begin_read() -> tuple[int, Answer, Sequence[Rows]]:
+            try:
+                return await begin()
+            except TypeChanged as change:
+                raise SlotMoving(change.message) from change
+
+        try:
+            with query.using(), nullcontext() if is_urgent else self._heavy.first_call(context, text, session.user):
+                # A slot may move, or a series be widened, between the search for series and their first rows.
+                is_read = isinstance(statement, Query) and not statement.into
+                return await (
+                    self._node.group_client.retry_while_moving(begin_read, context.deadline) if is_read else begin()
+                )
+        except BaseException as error:
+            self._end_failed(query, error)
+            raise
+
+    def _end_failed(self, query: OpenQuery, error: BaseException) -> None:
+        self.queries.end(query, "it failed")
+        # The time may also run out while the query waits for another node. That wait has an error of its own.
+        if isinstance(error, RequestError) and (error.code == StatusCode.TIME_OUT or not query.context.left_ms):
+            log.warning(
+                "query_timed_out", user=query.user, address=query.listed.address, statement=query.listed.statement
+            )
+
+    async def next_page(self, session: Session, query_id: int, fetch_size: int) -> tuple[Answer, Sequence[Rows]]:
+        """The next page of a query. An empty page ends the query."""
+        query = self.queries.find(session.id, query_id)
+        try:
+            with query.using():
+                query.context.has_begun = True
+                query.context.begin_call()
+                query.context.check()
+                assert query.answer is not None, "a query that may be used has an answer"
+                answer = query.answer
+                pages = await query.page(fetch_size, self._node.page_max_bytes)
+        except RequestError as error:
+            self._end_failed(query, error)
+            raise
+        if not any(len(rows) for rows in pages):
+            self.queries.end(query, "it came to its end")
+        return _with_assumptions(answer, query.context, session), pages
+
+    async def _answer(
+        self, statement: sql.Statement, text: str, context: QueryContext, session: Session, differences: list[str]
+    ) -> Answer:
+        """A SELECT adds to the `differences` between the dialects, once it knows its series."""
+        if isinstance(statement, Query | ExplainQuery):
+            return await self._select(statement, text, context, session, differences)
+        permissions = Permissions(self._node, session)
+        if isinstance(statement, AccountQuery):
+            permissions.check_list(statement)
+            state = await CatalogReader(self._node, context).sync_meta()
+            accounts = AccountStatements(self._node)
+            answer = accounts.current_answer if session.rules.has_current_privileges else accounts.answer
+            return answer(statement, state.accounts)
+        if isinstance(statement, sql.Show):
+            if isinstance(statement.filter, sql.TimeFilter):
+                permissions.require(READ_TIMESERIES, statement.patterns)
+            listing = SchemaListing(statement, self._node, context, session.rules, permissions.visible())
+            return await listing.answer()
+        assert isinstance(statement, sql.ShowInfo), "there is no other kind of query"
+        if statement.what == "continuous queries":
+            return await show_continuous_queries(self._node, session, context.deadline)
+        if statement.what == "continuous query losses":
+            return await show_losses(self._node, session, context.deadline)
+        if statement.what == "refused writes":
+            return await show_refused_writes(self._node, session)
+        if statement.what in ("pipes", "pipes details"):
+            return await show_pipes(self._node, session, context.deadline, with_details=statement.what != "pipes")
+        if statement.what == "pipe losses":
+            return await show_pipe_losses(self._node, session, context.deadline)
+        if statement.what == "jobs":
+            return await show_jobs(self._node, session, context.deadline)
+        if statement.what == "queries":
+            return await self._running.answer(session)
+        return await show_server(statement.what, self._node, session.rules.columns_of, session.user)
+
+    async def _select(
+        self,
+        statement: Query | ExplainQuery,
+        text: str,
+        context: QueryContext,
+        session: Session,
+        differences: list[str],
+    ) -> Answer:
+        permissions, rules = Permissions(self._node, session), session.rules
+        planner = QueryPlanner(self._node, context, rules)
+        query = statement.query if isinstance(statement, ExplainQuery) else statement
+        hides = rules.hides_unreadable and not permissions.is_unlimited
+        # A refusal names a series, so series that the user may not see are left out in every dialect.
+        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible((READ_TIMESERIES, *SHOW_SCHEMA))
+        bound = await planner.bound(
+            query,
+            found,
+            (lambda paths: None) if rules.hides_unreadable else partial(permissions.require, READ_TIMESERIES),
+            grants=None if permissions.is_unlimited else frozenset(permissions.places(READ_TIMESERIES)),
+            needs_all_series=isinstance(statement, ExplainQuery) or bool(query.into),
+        )
+        series = (known for scope in bound.scopes for known in scope.series)
+        differences += DialectComparison(self._node, session).of_series(query, series)
+        if isinstance(statement, ExplainQuery):
+            if statement.counts_changes:
+                return await IntoChanges(planner, context, permissions).answer(bound)
+            return await planner.explain(bound)
+        if query.into:
+            into = SelectInto(self._node, self._writes, context)
+            with audited("SelectInto", "", session.user, session.login.address, into.target_paths, statement=text):
+                return await into.answer(planner, bound, permissions)
+        return planner.answer(bound)
+
+    def change(self, session: Session, text: str = "") -> UpdateExecutor:
+        """The executor for one statement that is not a query. `text` is its SQL, if it was sent as SQL."""
+        return UpdateExecutor(self._node, self._writes, self.new_context(session), session, self._running, text)
+
+    async def change_for(self, statement: sql.Statement, text: str, session: Session) -> UpdateExecutor:
+        """As `change`, for a statement that a user wrote. The executor has the warning about its dialect, if any."""
+        differences = await DialectComparison(self._node, session).of_statement(statement, text)
+        change = self.change(session, text)
+        change.warnings += dialect_warnings(differences)
+        return change
+
+    async def batch(self, texts: Sequence[str], session: Session) -> BatchResult:
+        """Run statements in order. Successive INSERTs are written together, in parts of about `PART_VALUES`."""
+        self._heavy.before_parsing(texts, session.user)
+        result = BatchResult([None] * len(texts), [])
+        inserts: dict[int, sql.InsertRows] = {}
+        value_count = 0
+        for number, text in enumerate(texts):
+            if value_count >= PART_VALUES:
+                await self._insert(inserts, result, session)
+                self._heavy.before_next_part(session.user)
+                value_count = 0
+            value_count += value_count_of(text)
+            try:
+                statement = self._parsed(text, session)
+                if isinstance(statement, sql.InsertRows):
+                    Permissions(self._node, session).check(statement)
+                    inserts[number] = statement
+                    continue
+                if statement.is_query:
+                    raise QueryInBatch("a query cannot stand in a batch")
+                await self._insert(inserts, result, session)
+                change = await self.change_for(statement, text, session)
+                await change.carry_out(statement)
+                result.warnings.extend(f"statement {number}: {warning}" for warning in change.warnings)
+            except RequestError as error:
+                result.outcomes[number] = _without_frames(error)
+        await self._insert(inserts, result, session)
+        refused = [error for text, error in zip(texts, result.outcomes, strict=True) if error and _INSERT.match(text)]
+        if refused:
+            record_refusals(self._node, session, refused)
+        return result
+
+    async def _insert(self, inserts: dict[int, sql.InsertRows], result: BatchResult, session: Session) -> None:
+        """Carry out the collected statements, which are keyed by position, and record the outcome of each."""
+        if not inserts:
+            return
+        statements = list(inserts.values())
+        result.warnings.extend(dialect_warnings(await DialectComparison(self._node, session).of_inserts(statements)))
+        try:
+            outcomes = await self.change(session).insert(statements)
+        except RequestError as error:
+            # A client may repeat a batch that fails as a whole. That is only safe if no other statement has run.
+            if len(inserts) == len(result.outcomes):
+                raise
+            outcomes = [error] * len(inserts)
+        for number, outcome in zip(inserts, outcomes, strict=True):
+            result.outcomes[number] = outcome and _without_frames(outcome)
+        inserts.clear()
+
+
+def _without_frames(error: RequestError) -> RequestError:
+    """Drop the tracebacks of an error. Their frames would keep all tokens and rows until the batch ends."""
+    error.__cause__ = None
+    error.__context__ = None
+    return error.with_traceback(None)
+
+
+def _with_assumptions(answer: Answer, context: QueryContext, session: Session) -> Answer:
+    """The answer with warnings about what the rows so far have assumed."""
+    if not context.assumptions.times:
+        return answer
+    assumed = context.assumptions.warnings(session.rules, context.zone, context.precision)
+    return replace(answer, warnings=[*answer.warnings, *assumed])

@@ -1,0 +1,56 @@
+"""Makes heavy statements take turns (docs/internals/overload.md, "Heavy statements")."""
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.types.bounded_cache import BoundedCache
+
+LIGHT_VALUES_MAX_COUNT = 2_000
+"""Statements with more values are heavy from the start, because the parser cannot pause."""
+VALUES_PER_STATEMENT = 10
+"""The rest of a statement takes about as long to parse as so many values."""
+
+REMEMBERED_CPU_S = 0.1
+"""A query that has used so much is heavy from the start the next time."""
+REMEMBERED_MAX_COUNT = 1_000
+
+
+def value_count_of(text: str) -> int:
+    """Estimate what a statement costs to parse, as a number of values."""
+    return text.count(",") + VALUES_PER_STATEMENT
+
+
+class HeavyStatements:
+    """Thread-safe. Its methods raise `Overloaded`."""
+
+    def __init__(self, admission: Admission) -> None:
+        self._admission = admission
+        self._was_heavy: BoundedCache[int, bool] = BoundedCache(REMEMBERED_MAX_COUNT)
+
+    def before_parsing(self, texts: Sequence[str], user: str) -> None:
+        """Wait for a place if these statements take long to parse."""
+        value_count = sum(map(value_count_of, texts))
+        if value_count > LIGHT_VALUES_MAX_COUNT and (ticket := self._admission.ticket):
+            ticket.take_place(user)
+
+    def before_next_part(self, user: str) -> None:
+        """Wait for a place again, after a large batch has written a part. It can no longer be refused."""
+        if ticket := self._admission.ticket:
+            ticket.take_place(user, has_begun=True)
+
+    @contextmanager
+    def first_call(self, context: QueryContext, text: str, user: str) -> Iterator[None]:
+        """Surrounds the start of a query. From then on, the query waits for a place whenever it is heavy."""
+        key = hash((user, text))
+        was_heavy = self._was_heavy.get(key, False)
+        context.take_turns(self._admission, user, is_heavy=was_heavy)
+        begun_at_cpu_s = time.thread_time()
+        try:
+            yield
+        finally:
+            is_heavy = time.thread_time() - begun_at_cpu_s >= REMEMBERED_CPU_S
+            if is_heavy != was_heavy:
+                self._was_heavy.put(key, is_heavy)

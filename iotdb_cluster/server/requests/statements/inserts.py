@@ -1,0 +1,82 @@
+"""Executes INSERT statements."""
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
+from iotdb_cluster.server.requests.ingest.literals import LiteralRows
+from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
+from iotdb_cluster.server.requests.ingest.typed_rows import blocks_of_typed_rows
+from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.writes import row_plan
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.storage.columns.values import is_large_integer
+from iotdb_cluster.types.plans import InsertPlan, PlanKind
+
+Row = TypeVar("Row")
+
+
+class InsertStatements:
+    def __init__(self, update: UpdateContext) -> None:
+        self._node = update.node
+        self._writes = update.writes
+        self._rules = update.session.rules
+        self._finder = update.finder
+        self._deadline = update.deadline
+
+    async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
+        """Write the rows of permitted INSERT statements together; an outcome for each."""
+        if self._rules.inserts_texts:
+            return await self._write(statements, self._text_rows, blocks_of_plans)
+        literals = LiteralRows(self._node.now())
+        await literals.read_types(statements, self._finder)
+        return await self._write(statements, literals.rows_of, blocks_of_typed_rows)
+
+    async def insert_one(self, statement: sql.InsertRows) -> None:
+        first, *others = statement.rows
+        needs_no_check = self._rules.rounds_integers or not any(is_large_integer(each.text) for each in first)
+        if self._rules.inserts_texts and needs_no_check and not others:
+            for plan in self._text_rows(statement):
+                await self._writes.execute(PlanKind.INSERT, statement.device, encode_plan(plan), self._deadline)
+            return
+        (outcome,) = await self.insert([statement])
+        if outcome is not None:
+            raise outcome
+
+    async def _write(
+        self,
+        statements: Sequence[sql.InsertRows],
+        rows_of: Callable[[sql.InsertRows], Sequence[Row]],
+        blocks_of: Callable[[Sequence[Row]], RowBlocks],
+    ) -> list[Outcome]:
+        outcomes: list[Outcome] = [None] * len(statements)
+        rows: list[Row] = []
+        owners: list[int] = []
+        for number, statement in enumerate(statements):
+            try:
+                rows += rows_of(statement)
+            except RequestError as refusal:
+                outcomes[number] = refusal
+            owners += [number] * (len(rows) - len(owners))
+        blocks = with_likely_times(blocks_of(rows), self._node.precision)
+        blocks = with_exact_texts(blocks, self._rules, self._node.cluster.state.format)
+        # The rows may wait long for a group that has no leader. Other statements must not wait with them.
+        if ticket := self._node.context.admission.ticket:
+            ticket.free_place()
+        refused = await self._writes.insert_rows(blocks, self._deadline)
+        for row, error in refused.items():
+            outcomes[owners[row]] = outcomes[owners[row]] or error
+        return outcomes
+
+    def _text_rows(self, statement: sql.InsertRows) -> list[InsertPlan]:
+        """The rows that have a value, with the values as they are written."""
+        plans: list[InsertPlan] = []
+        for time, row in zip(statement.times or (self._node.now(),), statement.rows, strict=True):
+            places = [place for place, constant in enumerate(row) if constant.value is not None]
+            if places:
+                names, texts = [statement.measurements[at] for at in places], [row[at].text for at in places]
+                plans.append(row_plan(statement.device, time, names, texts))
+        return plans

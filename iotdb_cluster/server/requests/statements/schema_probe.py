@@ -1,0 +1,47 @@
+"""Looks at the schema for the sake of a warning."""
+
+from collections.abc import Callable, Iterator, Sequence
+
+import structlog
+
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing
+
+log = structlog.get_logger()
+
+PROBE_TIMEOUT_MS = 2_000
+"""For all lookups of one probe together."""
+
+
+class SchemaProbe:
+    """A warning must not make its statement fail or wait for long. So a lookup that fails returns None."""
+
+    def __init__(self, node: NodeParts, session: Session) -> None:
+        clock, settings = node.context.clock, node.context.settings
+        context = QueryContext(0, clock, settings, session.consistency, timeout_ms=PROBE_TIMEOUT_MS)
+        self._catalog = CatalogReader(node, context)
+
+    async def first(self, listing: Listing, accepts: Callable[[str], bool] | None = None) -> str | None:
+        """The first path of a listing that is accepted. Empty if there is none."""
+
+        def take(rows: Iterator[Listed]) -> str:
+            return next(filter(accepts, (row.path for row in rows)), "")
+
+        try:
+            return await self._catalog.listings.listed(listing, take)
+        except RequestError as error:
+            log.debug("warning_not_checked", reason=error.message)
+            return None
+
+    async def missing(self, paths: Sequence[str]) -> list[str] | None:
+        """Those of the paths that are no series."""
+        try:
+            found = await self._catalog.find(paths, frozenset(paths))
+        except RequestError as error:
+            log.debug("warning_not_checked", reason=error.message)
+            return None
+        return [path for path in paths if not found[path]]

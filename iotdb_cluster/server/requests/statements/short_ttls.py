@@ -1,0 +1,53 @@
+"""Warns if points always expire before a continuous query can compute their window."""
+
+from collections.abc import Iterable
+
+from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
+from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
+from iotdb_cluster.cluster.controllers.retention.pending_windows import first_needed, statement_of
+from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.wording import duration_in_words
+
+_WINDOWS_COMPARED = 31
+"""Months differ in length, and with a long EVERY some windows wait longer for their run than others."""
+
+
+def short_ttl_warnings(node: NodeParts, databases: Iterable[str], query_name: str | None = None) -> list[str]:
+    """A warning for each query that needs points of a database for longer than they can stay."""
+    state, time_ns = node.cluster.ready_state(), node.context.clock.wall_ns()
+    max_wait_s = node.context.settings.ttl_max_wait_s if supports(state.format, Feature.WAITING_EXPIRY) else 0
+    precision, warnings = state.precision, []
+    for database in databases:
+        readers = [query for query in state.continuous_queries.readers_of(database) if query_name in (None, query.name)]
+        if not (readers and has_ttl(state, database)):
+            continue
+        holds = ExpiryHolds(state, database, time_ns)
+        for query in readers:
+            ttl, needed = holds.shortest_ttl_of(query), _longest_need(query, precision, precision.from_ns(time_ns))
+            if ttl is not None and needed > ttl + max_wait_s * precision.per_second:
+                warnings.append(
+                    f"the continuous query {query.name} will lose results. It needs points of "
+                    f"{current_path_text(database)} for up to {duration_in_words(needed // precision.per_ms)}, but "
+                    f"their TTL is {duration_in_words(ttl // precision.per_ms)}, and they wait for at most "
+                    f"{duration_in_words(1_000 * max_wait_s)} more (ttl_max_wait_s). Set a longer TTL, or compute "
+                    "these windows from the results of shorter ones"
+                    + (". A shorter 'max_gap' needs fewer points, too" if query.reach.max_gap else "")
+                )
+    return warnings
+
+
+def _longest_need(query: ContinuousQuery, precision: Precision, now: int) -> int:
+    """How old the first point is that one of the next windows needs, when that window becomes due."""
+    schedule = statement_of(query, precision).schedule
+    first = schedule.window_at(now)
+    needs = [0]
+    for window in range(first, first + _WINDOWS_COMPARED):
+        try:
+            needs.append(schedule.due_at(window) - first_needed(query, schedule, window))
+        except OverflowError:  # The calendar ends with the year 9999.
+            break
+    return max(needs)

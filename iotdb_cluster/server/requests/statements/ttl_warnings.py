@@ -1,0 +1,58 @@
+"""Warns about a time to live that probably does something else than its author meant."""
+
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.sql.statements import SetTtl
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.types.paths import is_prefix, split_series
+from iotdb_cluster.types.patterns import BELOW
+from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.ttl_rules import rule_for
+from iotdb_cluster.types.wording import duration_in_words, duration_literal
+
+LEAST_LIKELY_TTL_MS = 3_600_000
+"""A smaller number without a unit was probably meant as days, hours or seconds."""
+
+
+def unit_warning(statement: SetTtl, rules: Rules) -> str | None:
+    """Says how long a short TTL without a unit is."""
+    ttl_ms = statement.ttl_ms
+    if statement.has_unit or ttl_ms >= LEAST_LIKELY_TTL_MS:
+        return None
+    path = rules.path_text(statement.database)
+    return (
+        f"a TTL without a unit counts in milliseconds, so {ttl_ms} is {duration_in_words(ttl_ms)}. "
+        f"All older points of {path} are deleted. For a longer time, add a unit, as in SET TTL TO {path} 30d"
+    )
+
+
+async def coverage_warning(statement: SetTtl, state: MetaState, probe: SchemaProbe, rules: Rules) -> str | None:
+    """Says that a rule governs no device, or misses the device that it names."""
+    above = statement.database.removesuffix(BELOW)
+    is_database, is_pattern = above in state.databases, statement.database != above
+    shown = rules.path_text(statement.database)
+    ttl = "INF" if statement.ttl_ms == FOR_EVER else duration_literal(statement.ttl_ms)
+
+    is_device = await probe.first(Listing(above, False, Kind.DEVICE, limit=1))
+    if is_device is None or (is_device and (is_database or not is_pattern)):
+        return None
+    if is_device and above not in state.ttl_rules:
+        device = rules.path_text(above)
+        return (
+            f"the TTL of {shown} governs only devices below {device}, and not that device itself. "
+            f"For its own series, run SET TTL TO {device} {ttl}"
+        )
+    if is_database or is_pattern:
+        rule = above + BELOW
+        # Only a more specific rule can take a device away from this one. Without any, the first device decides.
+        has_exceptions = any(is_prefix(above, other) and other not in (above, rule) for other in state.ttl_rules)
+        devices = Listing(rule, False, Kind.DEVICE, limit=None if has_exceptions else 1)
+        known = {*state.ttl_rules, rule}  # This node may not have applied the new rule yet.
+        if await probe.first(devices, lambda device: rule_for(device, known) == rule) != "":
+            return None
+    problem = f"the TTL of {shown} governs no device"
+    if await probe.first(Listing(above, False, Kind.SERIES, limit=1)):
+        device = rules.path_text(split_series(above)[0])
+        return f"{problem}, because {rules.path_text(above)} is a series. For its device, run SET TTL TO {device} {ttl}"
+    return f"{problem} now, and applies only to later ones. SHOW DEVICES and SHOW ALL TTL list the devices and rules"

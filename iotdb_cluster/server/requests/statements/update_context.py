@@ -1,0 +1,39 @@
+"""What the parts of one statement that changes something share."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.requests.writes import Writes
+
+log = structlog.get_logger()
+
+
+@dataclass(slots=True)
+class UpdateContext:
+    """The session and the deadline of a statement, and what it has to tell the user and the audit log."""
+
+    node: NodeParts
+    writes: Writes
+    session: Session
+    finder: CatalogReader
+    deadline: Deadline
+    warnings: list[str] = field(default_factory=list)
+    """What the user should know about a statement that has succeeded."""
+    affected: list[str] = field(default_factory=list)
+    """For the audit log: the paths that the patterns of the running statement have matched."""
+
+    def warn(self, text: str) -> None:
+        """Add a warning, unless it is empty."""
+        if text:
+            self.warnings.append(text)
+            log.warning("statement_warning", warning=text, user=self.session.user)
+
+    def warn_of_unmatched(self, patterns: Sequence[str], kind: str) -> None:
+        for pattern in patterns:
+            self.warn(f"{self.session.rules.pattern_text(pattern)} matches no {kind}, so nothing was deleted there")

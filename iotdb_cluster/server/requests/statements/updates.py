@@ -1,0 +1,174 @@
+"""Checks and audits the statements that change something, and passes each to the module that executes it."""
+
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
+
+from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.errors import RequestError, Unsupported
+from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.audit import audited_statement
+from iotdb_cluster.server.requests.jobs import drop_job
+from iotdb_cluster.server.requests.permissions import Permissions
+from iotdb_cluster.server.requests.pipes.statements import change_pipe
+from iotdb_cluster.server.requests.refusals import record_refusals
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.requests.statements.accounts import AccountStatements, check_privileges
+from iotdb_cluster.server.requests.statements.clock import accept_clock
+from iotdb_cluster.server.requests.statements.continuous_queries import ContinuousQueryChanges, warning_of_dropped_user
+from iotdb_cluster.server.requests.statements.data_types import DataTypeChange
+from iotdb_cluster.server.requests.statements.databases import DatabaseStatements
+from iotdb_cluster.server.requests.statements.deletes import DeleteStatements
+from iotdb_cluster.server.requests.statements.inserts import InsertStatements
+from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
+from iotdb_cluster.server.requests.statements.series import SeriesStatements
+from iotdb_cluster.server.requests.statements.series_like import upsert_like
+from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql import account_statements as account_sql
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.continuous import ContinuousQueryChange
+from iotdb_cluster.types.time_zones import normalised
+
+_AUDITED = (
+    account_sql.AccountChange
+    | sql.DeleteData
+    | sql.DeleteTimeseries
+    | sql.SetDataType
+    | sql.CreateDatabase
+    | sql.AlterDatabase
+    | sql.DropDatabases
+    | sql.SetTtl
+    | sql.UnsetTtl
+    | sql.AcceptClock
+    | sql.DropJob
+    | sql.DropPipe
+    | sql.ClearPipeLosses
+    | ContinuousQueryChange
+)
+
+
+class UpdateExecutor:
+    """Executes one statement that is not a query. Returns when it is applied, or raises why not."""
+
+    def __init__(
+        self,
+        node: NodeParts,
+        writes: Writes,
+        context: QueryContext,
+        session: Session,
+        running: RunningQueries,
+        text: str = "",
+    ) -> None:
+        self.id = context.id
+        self._node = node
+        self._session = session
+        self._running = running
+        self._text = text
+        """The statement as it was sent, for the audit log. It is empty for a request without SQL."""
+        self._permissions = Permissions(node, session)
+        self._update = UpdateContext(
+            node, writes.of(session), session, CatalogReader(node, context), node.context.write_deadline()
+        )
+        self._databases = DatabaseStatements(self._update)
+        """One for all statements of a sequence, because it remembers the databases that they have created."""
+        self.warnings = self._update.warnings
+        self.has_begun = False
+        """False while the statement is checked. Clients of IoTDB 0.10 get no id with such a refusal."""
+
+    async def carry_out(self, statement: sql.Statement) -> None:
+        """Execute a statement. Raises `NotPermitted`, and `Unsupported` for an unknown one."""
+        try:
+            await self._check_and_execute(statement)
+        except RequestError as error:
+            if isinstance(statement, sql.InsertRows):
+                record_refusals(self._node, self._session, [error])
+            raise
+
+    async def _check_and_execute(self, statement: sql.Statement) -> None:
+        with self._audit(statement):
+            if isinstance(statement, account_sql.AccountChange):
+                # On a node that is behind, a dropped user could change the password of a new user of that name.
+                await self._node.cluster.catch_up(self._update.deadline)
+            self._permissions.check(statement)
+            if isinstance(statement, account_sql.GrantPrivileges | account_sql.RevokePrivileges):
+                check_privileges(statement.privileges)
+            self.has_begun = True
+            await self._execute(statement)
+
+    async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
+        """`deleteData` of 2020. Its patterns have the meaning of 2020 in every dialect."""
+        statement = sql.DeleteData(patterns, last=last)
+        with self._audit(statement):
+            self._permissions.check(statement)
+            await DeleteStatements(self._update).delete_up_to(patterns, last)
+
+    async def insert(self, statements: Sequence[sql.InsertRows]) -> list[Outcome]:
+        """Write the rows of permitted INSERT statements together; an outcome for each."""
+        return await InsertStatements(self._update).insert(statements)
+
+    def _audit(self, statement: sql.Statement) -> AbstractContextManager[None]:
+        if not isinstance(statement, _AUDITED):
+            return nullcontext()
+        self._update.affected = []
+        session = self._session
+        return audited_statement(statement, self._text, session.user, session.login.address, self._update.affected)
+
+    async def _execute(self, statement: sql.Statement) -> None:
+        update = self._update
+        match statement:
+            case sql.InsertRows():
+                await InsertStatements(update).insert_one(statement)
+            case sql.DeleteData():
+                await DeleteStatements(update).delete_points(statement)
+            case sql.DeleteTimeseries(patterns):
+                await DeleteStatements(update).delete_series(patterns)
+            case sql.CreateDatabase():
+                await self._databases.create(statement)
+            case sql.AlterDatabase():
+                await self._databases.alter(statement)
+            case sql.DropDatabases(patterns):
+                await self._databases.drop(patterns)
+            case sql.SetTtl():
+                await self._databases.set_ttl(statement)
+            case sql.UnsetTtl(path):
+                await self._databases.unset_ttl(path)
+            case sql.AcceptClock():
+                await accept_clock(update, statement)
+            case sql.CreateTimeseries():
+                await SeriesStatements(update).create(statement)
+            case sql.AlterTimeseries():
+                await SeriesStatements(update).alter(statement)
+            case sql.UpsertLike():
+                await upsert_like(update, statement)
+            case sql.SetDataType():
+                await DataTypeChange(update, statement).carry_out()
+            case sql.StatementSequence(statements):
+                for each in statements:
+                    await self.carry_out(each)
+            case _ if isinstance(statement, ContinuousQueryChange):
+                for warning in await ContinuousQueryChanges(self._node, self._session).carry_out(statement):
+                    update.warn(warning)
+            case account_sql.DropUser(user):
+                warning = warning_of_dropped_user(self._node.cluster.ready_state(), user)
+                await AccountStatements(self._node).carry_out(statement, update.deadline)
+                update.warn(warning)
+            case sql.DropJob():
+                await drop_job(self._node, self._session, statement, update.deadline)
+            case sql.DropPipe() | sql.ClearPipeLosses():
+                update.warn(await change_pipe(self._node, self._session, statement, update.deadline))
+            case sql.Flush(databases):
+                await self._databases.flush(databases)
+            case sql.KillQueries(query_id):
+                await self._running.kill(self._session, query_id)
+            case sql.SetTimeZone(time_zone):
+                self._session.time_zone = normalised(time_zone)
+            case sql.SetConsistencyLevel(level):
+                self._session.consistency = level.value
+            case sql.Maintenance() | sql.NoEffect():
+                return
+            case sql.NotSupported(message):
+                raise Unsupported(message)
+            case _:
+                await AccountStatements(self._node).carry_out(statement, update.deadline)

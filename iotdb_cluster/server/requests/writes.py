@@ -1,0 +1,181 @@
+"""Brings rows, series and deletes to the groups that own them."""
+
+from collections.abc import Container, Iterator, Sequence
+from dataclasses import replace
+from functools import cached_property, partial
+from typing import cast
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.cluster.metagroup.view import ClusterView
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.group_client import GroupClient
+from iotdb_cluster.errors import (
+    MalformedInput,
+    PathNotFound,
+    RequestError,
+    StorageGroupUnknown,
+    Unsupported,
+)
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.server.requests.databases import Databases
+from iotdb_cluster.server.requests.ingest.joining import RequestJoiner
+from iotdb_cluster.server.requests.ingest.layout import RowBlocks
+from iotdb_cluster.server.requests.ingest.router import Router
+from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.plans import (
+    CreateSeriesPlan,
+    DeletePlan,
+    DeleteTimeseriesPlan,
+    InsertPlan,
+    PlanKind,
+    start_recording_plan,
+)
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
+from iotdb_cluster.types.sizes import MIB
+
+_Delete = DeletePlan | DeleteTimeseriesPlan
+
+Series = Container[str]
+"""The patterns that mean one series each. In a spread database, other devices may lie below such a path."""
+
+_INSERTS = frozenset({PlanKind.INSERT, PlanKind.BATCHINSERT})
+_SERIES_KINDS = frozenset({PlanKind.CREATE_TIMESERIES, PlanKind.CHANGE_PROPERTIES})
+_PATTERN_KINDS = frozenset({PlanKind.DELETE, PlanKind.DELETE_BETWEEN, PlanKind.DELETE_TIMESERIES})
+
+
+class Writes:
+    """Takes a plan on any node and brings it to the group that owns its target. Thread-safe."""
+
+    def __init__(
+        self, context: Context, cluster: ClusterView, group_client: GroupClient, *, spreads: bool = True
+    ) -> None:
+        self._context = context
+        self._cluster = cluster
+        self._group_client = group_client
+        self.databases = Databases(context, cluster, group_client, spreads=spreads)
+        self._router = Router(context, cluster, group_client, self.databases.create)
+        frame_max_bytes = context.settings.frame_max_mb * MIB
+        self._joiner = RequestJoiner(context.clock, cluster, self._router.insert, frame_max_bytes)
+        self._to_regions = partial(to_regions, cluster, group_client)
+
+    @cached_property
+    def plain(self) -> "Writes":
+        """For plain clients of 2020. They may look for a database in the slot of its name, so theirs are not spread."""
+        return Writes(self._context, self._cluster, self._group_client, spreads=False)
+
+    def of(self, session: Session) -> "Writes":
+        return self.plain if session.rules.is_strict else self
+
+    async def execute(self, kind: int, path: str, plan: bytes, deadline: Deadline) -> None:
+        """Carry out one plan, whose target is `path`; returns when it is applied, or raises why not.
+
+        A plan that sets a time to live belongs to `TtlChanges` instead.
+        """
+        if kind in _INSERTS:
+            await self._router.insert_plan(path, plan, deadline)
+        elif kind == PlanKind.SET_STORAGE_GROUP:
+            await self.databases.create(path, deadline)
+        elif kind == PlanKind.DELETE_STORAGE_GROUP:
+            await self.databases.drop([path], deadline)
+        elif kind in _PATTERN_KINDS:
+            await self._delete([cast(_Delete, decode_plan(plan))], deadline)
+        elif kind == PlanKind.WIDEN:
+            raise Unsupported("a plan WIDEN skips the check of the stored points: use ALTER TIMESERIES")
+        elif kind in _SERIES_KINDS:
+            may_create = kind == PlanKind.CREATE_TIMESERIES and self._context.settings.enable_auto_create_schema
+            await self._router.to_device(paths.split_series(path)[0], plan, deadline, may_create=may_create)
+        else:
+            made_for = None if kind == PlanKind.EXPIRE else plan
+            database = await self._router.database_of(path, deadline, made_for=made_for)
+            if self._cluster.ready_state().slot_map.is_spread(database):
+                raise Unsupported(f"{database} is spread, so it takes no plan {PlanKind(kind).name}: use INSERT")
+            await self._router.to_device(path, plan, deadline, may_create=False)
+
+    # -- rows --------------------------------------------------------------------------------------------------------
+
+    async def insert_rows(self, rows: RowBlocks, deadline: Deadline) -> dict[int, RequestError]:
+        """Write rows of any devices. Returns the errors of refused rows by position."""
+        return await self._joiner.insert(rows, deadline)
+
+    async def create_series(self, schema: TimeseriesSchema, deadline: Deadline) -> None:
+        """Create a series with its properties; raises `PathExists` if its path is taken."""
+        device, name = paths.split_series(schema.path)
+        new = Measurement(name, schema.data_type, schema.encoding, schema.compression, schema.props)
+        creation = CreateSeriesPlan("", (device,), (new,))
+        owner = await self._router.database_of(device, deadline, made_for=encode_plan(creation))
+        plan = encode_plan(replace(creation, database=owner))
+        await self._router.to_device(device, plan, deadline, may_create=False)
+
+    # -- deletes -----------------------------------------------------------------------------------------------------
+
+    async def delete_points(
+        self, patterns: Sequence[str], last: int, deadline: Deadline, *, first: int = LEAST_TIME, series: Series = ()
+    ) -> None:
+        """Delete the points that the patterns match, with times from `first` to `last`, both included.
+
+        A pattern without a match is ignored beside others that have one. Raises `PathNotFound` when none has.
+        """
+        await self._delete([DeletePlan(last, pattern, first) for pattern in _checked(patterns)], deadline, series)
+
+    async def delete_series(self, patterns: Sequence[str], deadline: Deadline, series: Series = ()) -> None:
+        """Delete the series that the patterns match, with their points; as `delete_points`."""
+        await self._delete([DeleteTimeseriesPlan(pattern) for pattern in _checked(patterns)], deadline, series)
+
+    async def _delete(self, plans: Sequence[_Delete], deadline: Deadline, series: Series = ()) -> None:
+        """Bring plans over patterns to every group with a database that can hold a match."""
+        if any(self._cluster.ready_state().database_of(plan.path) is None for plan in plans):
+            # It can meet several databases, and this node may not have heard yet of one that was written to.
+            await self._cluster.catch_up(deadline)
+        state = self._cluster.ready_state()
+        region_plans = [each for plan in plans for each in _narrowed(plan, state, series)]
+        if not region_plans:
+            raise PathNotFound(f"{plans[0].path} matches no database")
+        # A continuous query or a pipe may have passed on points of a database that records no changes yet.
+        met = sorted({each.database for each in region_plans})
+        watched = [path for path in met if state.is_watched(path)]
+        starts = [
+            RegionPlan(path, state.generation_of(path), encode_plan(start_recording_plan(path))) for path in watched
+        ]
+        await self._to_regions(starts, deadline, StorageGroupUnknown)
+
+        def narrow_again(region_plan: RegionPlan, newer: MetaState) -> Iterator[RegionPlan]:
+            """The databases of this node may have been out of date before the request came."""
+            return _narrowed(cast(_Delete, decode_plan(region_plan.plan)), newer, series)
+
+        outcomes = await self._to_regions(region_plans, deadline, PathNotFound, if_dropped=narrow_again)
+        # A part without a match is no error as long as another one had a match.
+        if None not in outcomes:
+            raise next(filter(None, outcomes), PathNotFound(f"{plans[0].path} matches no database"))
+
+
+def row_plan(device: str, time: int, measurements: Sequence[str], values: Sequence[str]) -> InsertPlan:
+    """The plan of one row of a device, whose path has the stored form; raises `RequestError` for what can be no row."""
+    paths.check_device(device)
+    if len(measurements) != len(values):
+        raise MalformedInput(f"{len(measurements)} measurements and {len(values)} values")
+    if not measurements:
+        raise MalformedInput("a row without values")
+    return InsertPlan(time, device, paths.stored_nodes(measurements), tuple(values))
+
+
+def _checked(patterns: Sequence[str]) -> Sequence[str]:
+    for pattern in patterns:
+        paths.check_pattern(pattern)
+    if not patterns:
+        raise PathNotFound("no path was given")
+    return patterns
+
+
+def _narrowed(plan: _Delete, state: MetaState, series: Series) -> Iterator[RegionPlan]:
+    """A delete for each database that can hold a match, so that each data group can repeat its own part."""
+    pattern, nodes = Pattern.parse(plan.path), paths.nodes_of(plan.path)
+    device = paths.split_series(plan.path)[0] if plan.path in series else None
+    for each in state.databases:
+        if pattern.may_match_below(own := paths.nodes_of(each)):
+            narrow = replace(plan, path=".".join((each, *nodes[len(own) :])))
+            yield RegionPlan(each, state.generation_of(each), encode_plan(narrow), device)

@@ -1,0 +1,234 @@
+"""The calls of `iotdb-cluster backup`, `restore` and `publish`.
+
+The privilege BACKUP allows those that read. Only the main account may restore.
+The called node passes them on to the members of the data groups, so the command needs only one client port.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import cast
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.metagroup.backups import (
+    AccountsRestored,
+    BackupMade,
+    BackupStep,
+    Restore,
+    RestoreBegun,
+    decode_step,
+    encode_step,
+)
+from iotdb_cluster.cluster.metagroup.continuous_query_steps import RULES_ADDED, RulesAdded, read_continuous_query_step
+from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
+from iotdb_cluster.cluster.metagroup.snapshot import encode_state
+from iotdb_cluster.cluster.replication.waiting import NotLeader
+from iotdb_cluster.errors import (
+    MalformedInput,
+    MetadataRefused,
+    NoLeader,
+    RequestError,
+    Unsupported,
+)
+from iotdb_cluster.protocol.payloads.plans import decode_plan, target_of
+from iotdb_cluster.protocol.payloads.reader import read_all
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.permissions import Permissions
+from iotdb_cluster.server.requests.series_copies import create_copies, send_by_region
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.requests.statements.continuous_queries import add_query
+from iotdb_cluster.server.services.peers.raft import READ_FILE_MAX_BYTES, ClusterPorts
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId, address_text
+from iotdb_cluster.types.plans import CreateSeriesPlan, PlanKind
+
+
+class FilesUnavailable(NoLeader):
+    """No replica can serve the files of a database now. A later attempt may find one."""
+
+
+class BackupService:
+    def __init__(self, parts: ClusterPorts) -> None:
+        self._parts = parts
+        self._node = parts.node
+        self._context = parts.node.context
+
+    def _admitted(self, session: Session, *, restores: bool = False) -> Deadline:
+        """The deadline of a call; raises `NotPermitted`."""
+        permissions = Permissions(self._node, session)
+        if restores:
+            permissions.require_all()
+        else:
+            permissions.require_backup()
+        return Deadline.after(self._context.clock, self._context.settings.connection_time_out_ms)
+
+    async def catalog(self, session_id: int, session: Session) -> structs.CatalogAnswer:
+        """The state of the meta group, with everything that was acknowledged before this call."""
+        cluster, deadline = self._node.cluster, self._admitted(session)
+        await cluster.catch_up(deadline)
+        # Between two turns, the indexes belong to the state.
+        both = self._context.runtime.run_in_turn(lambda: (cluster.ready_state(), dict(self._parts.creations.by_path)))
+        state, created_at = await both.within(deadline)
+        if not Permissions(self._node, session).is_unlimited:
+            # With this hash, the user could guess the main account's password offline. No restore needs it.
+            state = replace(state, accounts=replace(state.accounts, main_secret=""))
+        ports = [(node.ip, self._context.address_book.client_port_of(node.identifier)) for node in state.nodes]
+        nodes = [address_text((ip, port)) for ip, port in ports if port is not None]
+        return structs.CatalogAnswer(state=encode_state(state), nodes=nodes, createdAt=created_at)
+
+    async def offer(
+        self, session_id: int, database: str, preferred: int, bucket: int | None, session: Session
+    ) -> structs.OfferAnswer:
+        """Let a member of a bucket's group flush everything that was acknowledged, and offer its files.
+
+        Each member has other files. With those of the `preferred` one, an earlier backup has most of them already.
+        A negative number names a member to ask last.
+        """
+        with audited("CopyDatabase", database, session.user, session.login.address):
+            deadline, me = self._admitted(session), self._context.me.identifier
+            await self._node.cluster.catch_up(deadline)
+            group = self._node.cluster.ready_state().group_of_bucket(database, bucket or 0)
+            members = sorted(
+                self._node.cluster.members_of(group),
+                key=lambda node: (node.identifier == -preferred, node.identifier != preferred, node.identifier != me),
+            )
+            index = await self._read_index(group, deadline)
+            refusal: RequestError | None = None
+            for node in members:
+                try:
+                    snapshot = await self._offer(node, group, index, deadline)
+                    return structs.OfferAnswer(node=node.identifier, snapshot=snapshot)
+                except RequestError as error:
+                    refusal = error
+            raise FilesUnavailable(f"no replica of {database} offers its files: {refusal}")
+
+    async def _read_index(self, group: GroupId, deadline: Deadline) -> LogIndex:
+        member = self._node.groups.serving(group)
+        if member is not None:
+            return await member.read_index(deadline)
+
+        async def ask(node: Node, timeout_ms: int) -> LogIndex:
+            index = await self._context.peers.read_index(node, group, timeout_ms)
+            if index is None:
+                raise NotLeader(f"{node} does not lead the data group of header {group}", None)
+            return index
+
+        return await self._node.group_client.any_member(group, ask, deadline)
+
+    async def _offer(self, node: Node, group: GroupId, index: LogIndex, deadline: Deadline) -> bytes:
+        if node.identifier != self._context.me.identifier:
+            return await self._context.peers.offer_store(node, group, index)
+        member = self._node.groups.serving(group)
+        if member is None:
+            raise FilesUnavailable(f"the replica of {node} is still empty")
+        return await member.offer_store(index, deadline)
+
+    async def read(self, session_id: int, identifier: int, path: str, offset: int, session: Session) -> bytes:
+        """A part of a file that a node has offered."""
+        context, deadline = self._context, self._admitted(session)
+        if identifier == context.me.identifier:
+            return self._parts.offered_files.read(path, max(0, offset), READ_FILE_MAX_BYTES)
+        node = context.address_book.find(NodeId(identifier))
+        if node is None:
+            raise FilesUnavailable(f"node {identifier} has left the cluster")
+        left_ms = deadline.left_ms(context.clock.now_ms())
+        return await context.peers.read_file(node, META_GROUP, path, offset, READ_FILE_MAX_BYTES, left_ms)
+
+    async def log_step(self, session_id: int, body: bytes, limit: int | None, session: Session) -> None:
+        """Enter a step into the meta log. Each one may be repeated. `limit` spreads a database whose restore begins."""
+        is_rules = body.startswith(RULES_ADDED)
+        step = (
+            cast(RulesAdded, read_all(read_continuous_query_step, "CONTINUOUS_QUERY", body))
+            if is_rules
+            else decode_step(body)
+        )
+        action, path = type(step).__name__, getattr(step, "path", "")
+        with audited(action, path, session.user, session.login.address, _names_in(step)):
+            await self._enter(step, limit, self._admitted(session, restores=not isinstance(step, BackupMade)))
+
+    async def _enter(self, step: BackupStep | RulesAdded, limit: int | None, deadline: Deadline) -> None:
+        await self._node.cluster.catch_up(deadline)
+        state = self._node.cluster.ready_state()
+        if not supports(state.format, Feature.BACKUP_ENTRIES):
+            if isinstance(step, BackupMade):
+                return  # a backup works during an upgrade, but its age cannot be recorded yet
+            raise Unsupported("a node still runs an earlier release: finish the upgrade first ('iotdb-cluster status')")
+        if isinstance(step, RulesAdded):
+            if step.queries or step.ttls or supports(state.format, Feature.CONTINUOUS_QUERIES):
+                state.require(Feature.CONTINUOUS_QUERIES if step.queries else Feature.DEVICE_TTLS)
+                for query in step.queries:
+                    if state.continuous_queries.find(query.name) is None:
+                        await add_query(self._node, query, deadline)
+                await self._node.group_client.one(
+                    META_GROUP, continuous_query_plan(step._replace(queries=())), deadline
+                )
+            return
+        if isinstance(step, BackupMade):
+            # The age is measured by the clocks of the nodes.
+            step = BackupMade(self._context.clock.wall_ns() // 1_000_000)
+        if isinstance(step, AccountsRestored):
+            for feature in step.accounts.features:
+                state.require(feature)
+        if isinstance(step, RestoreBegun):
+            paths.check_database(step.path)
+            await self._parts.writes.databases.begin_restore(step, limit, deadline)
+            return
+        await self._node.group_client.one(META_GROUP, plan_of(Payload(EntryKind.BACKUP, encode_step(step))), deadline)
+
+    async def restore(self, session_id: int, source: str, plans: Sequence[bytes], session: Session) -> None:
+        """Write series and points to a database that is being restored from `source`. It may be repeated."""
+        deadline = self._admitted(session, restores=True)
+        await self._node.cluster.catch_up(deadline)
+        kinds, databases = zip(*map(target_of, plans), strict=True) if plans else ((), ())
+        if len(set(databases)) != 1 or not set(kinds) <= {PlanKind.CREATE_SERIES, PlanKind.BLOCK}:
+            raise MalformedInput("a restore writes series and blocks of one database")
+        database = databases[0]
+
+        async def attempt() -> None:
+            state = self._node.cluster.ready_state()
+            if state.backups.restore_of(database) != Restore(database, source, is_done=False):
+                raise MetadataRefused(
+                    f"{database} was dropped while it was restored, or another restore has taken over"
+                )
+            await send_by_region(self._node, database, plans, deadline, allows_twins=True)
+
+        await self._node.group_client.retry_while_moving(attempt, deadline)
+
+    async def merge_schema(
+        self,
+        session_id: int,
+        database: str,
+        plans: Sequence[bytes],
+        limit: int | None,
+        is_dry_run: bool,
+        session: Session,
+    ) -> list[str]:
+        """Create a database and series in it, if they are missing. A dry run only checks the user and the format.
+
+        Series whose path is taken are left out. Returns those that are created without their alias.
+        """
+        deadline = self._admitted(session, restores=True)
+        await self._node.cluster.catch_up(deadline)
+        self._node.cluster.ready_state().require(Feature.DEVICE_SCANS)
+        paths.check_database(database)
+        if any(target_of(plan) != (PlanKind.CREATE_SERIES, database) for plan in plans):
+            raise MalformedInput("a merge creates series of its database")
+        if is_dry_run:
+            return []
+        with audited("MergeBackup", database, session.user, session.login.address):
+            if database not in self._node.cluster.ready_state().databases:
+                await self._parts.writes.databases.create(database, deadline, limit)
+                await self._node.cluster.catch_up(deadline)
+            creations = [cast(CreateSeriesPlan, decode_plan(plan)) for plan in plans]
+            return await create_copies(self._node, database, creations, deadline)
+
+
+def _names_in(step: BackupStep | RulesAdded) -> list[str]:
+    """For the audit log: the users, roles, continuous queries and TTL rules that a step adds if they are missing."""
+    if isinstance(step, AccountsRestored):
+        return [account.name for account in (*step.accounts.users, *step.accounts.roles)]
+    if isinstance(step, RulesAdded):
+        return [*(query.name for query in step.queries), *(rule for rule, _ in step.ttls)]
+    return []

@@ -1,0 +1,77 @@
+"""The handlers that both client interfaces share. Only the struct of their status differs."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Generic, TypeVar
+
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.rpc.dispatch import PartsRefused, UncountedRefusal
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.requests.refusals import record_refusals
+from iotdb_cluster.server.requests.sessions import Caller, Session
+from iotdb_cluster.server.requests.statements.updates import UpdateExecutor
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.types.paths import stored_path
+from iotdb_cluster.types.refused_writes import is_listed
+from iotdb_cluster.types.wording import warning_text
+
+Status = TypeVar("Status")
+RowHandler = Callable[[Any, Session], Awaitable[Any]]
+
+
+def stored(given: Sequence[str]) -> tuple[str, ...]:
+    return tuple(map(stored_path, given))
+
+
+class ClientCalls(Generic[Status]):
+    def __init__(self, clients: Clients, success: Status, done: Status, saying: Callable[..., Status]) -> None:
+        """`done` answers a change of data, and `success` all other calls. `saying` is success with a `message`."""
+        self.sessions = clients.sessions
+        self._clients, self._node, self._statements = clients, clients.node, clients.statements
+        self._success, self._done, self._saying = success, done, saying
+
+    def recording_refusals(self, handler: RowHandler) -> RowHandler:
+        """A handler that writes rows as this one does, and records its errors for SHOW REFUSED WRITES."""
+
+        async def write(request: Any, session: Session) -> Any:
+            try:
+                return await handler(request, session)
+            except RequestError as error:
+                errors = error.errors if isinstance(error, PartsRefused) else [error]
+                if not session.reports_refusals:
+                    record_refusals(self._node, session, errors)
+                elif all(map(is_listed, errors)):
+                    # The client may store these values elsewhere. It reports those that stay refused.
+                    raise UncountedRefusal(error) from error
+                raise
+
+        return write
+
+    def close_session(self, request: object, session: Session) -> Status:
+        self.sessions.close(session.id)
+        return self._success
+
+    def request_statement_id(self, session_id: int, connection: Caller) -> int:
+        """A fresh number; the session is not checked, as in IoTDB."""
+        return self.sessions.statement_id()
+
+    def cancel_operation(self, request: Any, session: Session) -> Status:
+        """End a query, even while a call waits for its rows."""
+        self._statements.queries.end_query(session.id, request.queryId, "the query was cancelled")
+        return self._success
+
+    async def delete_timeseries(self, session_id: int, patterns: Sequence[str], session: Session) -> Status:
+        return await self._carry_out(sql.DeleteTimeseries(stored(patterns)), session)
+
+    async def delete_storage_groups(self, session_id: int, databases: Sequence[str], session: Session) -> Status:
+        return await self._carry_out(sql.DropDatabases(stored(databases)), session)
+
+    async def _carry_out(self, statement: sql.Statement, session: Session, text: str = "") -> Status:
+        change = self._statements.change(session, text)
+        await change.carry_out(statement)
+        return self._status_after(change)
+
+    def _status_after(self, change: UpdateExecutor) -> Status:
+        return self._success_with(change.warnings)
+
+    def _success_with(self, warnings: Sequence[str]) -> Status:
+        return self._saying(message=warning_text(warnings)) if warnings else self._done

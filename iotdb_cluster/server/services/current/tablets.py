@@ -1,0 +1,127 @@
+"""Converts tablets of current clients to blocks. A tablet has rows of one device, with their values by column."""
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.server.requests.ingest.layout import (
+    PlacedBlock,
+    Refusals,
+    RowBlocks,
+    RowColumn,
+    parts_by_block,
+    stored_device,
+)
+from iotdb_cluster.server.requests.ingest.records import TYPES, columns_of
+from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
+from iotdb_cluster.storage.columns.block_rows import chosen_rows
+from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of, joined_column, rows_of
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.tablets import Tablet, block_values, number_block, split_columns
+from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn
+from iotdb_cluster.types.paths import series_path, stored_nodes
+from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.write_rules import CURRENT_WRITES
+
+
+def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBlocks:
+    """The tablets of a request as blocks. All rows of a tablet have the position of the tablet."""
+    refusals: Refusals = []
+    found: list[PlacedBlock] = []
+    kinds: list[Sequence[RowColumn]] = []
+    for position, tablet in enumerate(tablets):
+        try:
+            block, kind = _read(tablet, is_aligned=is_aligned)
+        except RequestError as refusal:
+            refusals.append((refusal, [position]))
+            continue
+        if block.rows and block.columns:
+            found.append(PlacedBlock(block, np.frombuffer(position.to_bytes(8, "little") * block.rows, "<i8")))
+            kinds.append(kind)
+    if len(found) > 1:
+        by_device: dict[str, list[int]] = {}
+        for at, each in enumerate(found):
+            by_device.setdefault(each.block.devices[0], []).append(at)
+        shared = parts_by_block(by_device, [each.block.rows for each in found], range(len(found)), kinds)
+        found = [_stacked([found[at] for own in parts.values() for at in own]) for parts in shared]
+    return RowBlocks(len(tablets), found, refusals)
+
+
+def check_privilege(tablet: Tablet, permissions: Permissions) -> None:
+    """Raise `NotPermitted` if the user may write to none of the tablet's series. This needs only the names.
+
+    Which rows a user with some of the series may write depends on their empty cells, so that is checked later.
+    """
+    if permissions.is_unlimited:
+        return
+    device, may = stored_device(tablet.device), permissions.on_paths(INSERT_TIMESERIES)
+    if may(device):
+        return
+    paths = [series_path(device, name) for name in stored_nodes(tablet.measurements)]
+    if not any(map(may, paths)):
+        raise permissions.refusal(INSERT_TIMESERIES, paths or [device])
+
+
+def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColumn]]:
+    """Decode a tablet, without rows that have no value; raises `RequestError` if it is invalid."""
+    device = stored_device(tablet.device)
+    tablet.check_counts()
+    rows, names, data = tablet.rows, tablet.measurements, tablet.values
+    kind = columns_of(names, tablet.types, is_aligned=is_aligned)
+    if isinstance(kind, RequestError):
+        raise kind
+    data_types = [TYPES[each][0] for each in tablet.types]
+    if names and WIDE_NUMBERS.issuperset(data_types) and len(data) == 8 * rows * len(names):
+        return number_block(device, tuple(kind), tablet.times, (data,), CURRENT_WRITES), kind
+    values, end = split_columns(data, 0, names, data_types, rows)
+    bits = _present(names, rows, data[end:]) if end < len(data) else [None] * len(values)
+    columns = [
+        BlockColumn(name, data_type, block_values(own, data_type, rows), present, props)
+        for (name, _, props), data_type, own, present in zip(kind, data_types, values, bits, strict=True)
+    ]
+    times = block_values(tablet.times, DataType.INT64, rows)
+    block = Block((device,), rows.to_bytes(4, "little"), times, tuple(columns), CURRENT_WRITES)
+    if rows and None not in bits:
+        block = chosen_rows(block, np.flatnonzero(rows_of(block).has_value()))
+    return block, kind
+
+
+def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:
+    """`BlockColumn.present` for each column, from the bitmaps of empty cells. Bits after the last row are ignored."""
+    masks: list[bytes | None] = []
+    width = rows // 8 + 1
+    at = 0
+    for measurement in measurements:
+        has_empty_cells = data[at : at + 1]
+        at += 1
+        if has_empty_cells == b"\x00":
+            masks.append(None)
+            continue
+        if has_empty_cells != b"\x01" or at + width > len(data):
+            raise MalformedInput(f"the bitmap of the empty cells of {measurement} is cut off")
+        bits = np.unpackbits(np.frombuffer(data, np.uint8, width, at), count=rows, bitorder="little")
+        masks.append(np.packbits(bits == 0, bitorder="little").tobytes())
+        at += width
+    if at != len(data):
+        raise MalformedInput(f"{len(data) - at} bytes behind the tablet")
+    return masks
+
+
+def _stacked(tablets: Sequence[PlacedBlock]) -> PlacedBlock:
+    """Join tablets, which are sorted by device, to one block."""
+    parts = [rows_of(each.block) for each in tablets]
+    props = {
+        (column.name, column.data_type): column.props
+        for each in reversed(tablets)
+        for column in each.block.columns
+        if column.data_type is not None
+    }
+    pieces = [(part.columns, 0, len(part)) for part in parts]
+    keys = dict.fromkeys(key for part in parts for key in part.columns)
+    columns = {key: Column(*joined_column(pieces, key)) for key in keys}
+    last = [at for at, part in enumerate(parts) if at + 1 == len(parts) or parts[at + 1].devices != part.devices]
+    ends = np.cumsum([len(part) for part in parts], dtype=ENDS)[last]
+    times = np.concatenate([part.times for part in parts])
+    rows = DeviceRows(tuple(parts[at].devices[0] for at in last), ends, times, columns)
+    return PlacedBlock(block_of(rows, props, CURRENT_WRITES), np.concatenate([each.rows for each in tablets]))

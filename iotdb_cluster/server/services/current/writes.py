@@ -1,0 +1,143 @@
+"""Rows and tablets of the current official clients."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.rpc.dispatch import PartsRefused
+from iotdb_cluster.protocol.wire import structs_v3 as structs
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.requests.ingest.layout import RowBlocks, check_lengths
+from iotdb_cluster.server.requests.ingest.records import block_of_record, blocks_of_records
+from iotdb_cluster.server.requests.ingest.texts import blocks_of_texts
+from iotdb_cluster.server.requests.permissions import Permissions
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.services.current.encoded_tablets import plain_size, plain_tablet
+from iotdb_cluster.server.services.current.record_batches import RecordBatch
+from iotdb_cluster.server.services.current.status import Statuses
+from iotdb_cluster.server.services.current.tablets import blocks_of_tablets, check_privilege
+from iotdb_cluster.storage.columns.tablets import Tablet
+from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
+from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.sizes import MIB
+
+REDIRECTED_DEVICES_MAX = 16
+"""A request with more devices gets no redirects. Java's client would divide each later request among the leaders, which
+would then decode all requests and log smaller entries. Without redirects, all nodes decode requests and join them."""
+
+_OfAnyDevices = structs.TSInsertRecordsReq | structs.TSInsertStringRecordsReq
+_OfOneDevice = structs.TSInsertRecordsOfOneDeviceReq | structs.TSInsertStringRecordsOfOneDeviceReq
+_Lists = tuple[Sequence[str], Sequence[int], Sequence[Sequence[str]], Sequence[Any]]
+"""The devices, times, measurements and values of rows."""
+
+
+class CurrentWriteService:
+    """The handlers for one dialect. Of a request with several rows or tablets all are tried."""
+
+    def __init__(self, clients: Clients, dialect: ClientProtocol) -> None:
+        self._clients = clients
+        self._statuses = Statuses(dialect)
+
+    # -- rows --------------------------------------------------------------------------------------------------------
+
+    async def insert_record(self, request: structs.TSInsertRecordReq, session: Session) -> structs.TSStatus:
+        """One row."""
+        record = request.prefixPath, request.timestamp, request.measurements, request.values
+        return await self._insert(block_of_record(*record, is_aligned=bool(request.isAligned)), session)
+
+    async def insert_records(
+        self, request: RecordBatch | structs.TSInsertRecordsReq, session: Session
+    ) -> structs.TSStatus:
+        """Rows of any devices."""
+        rows = request.rows if isinstance(request, RecordBatch) else _records(request)
+        return await self._insert(rows, session, is_about_many=True)
+
+    async def insert_records_of_one_device(
+        self, request: structs.TSInsertRecordsOfOneDeviceReq, session: Session
+    ) -> structs.TSStatus:
+        """Rows of one device."""
+        return await self._insert(_records(request), session)
+
+    # -- rows of texts -----------------------------------------------------------------------------------------------
+
+    async def insert_string_record(
+        self, request: structs.TSInsertStringRecordReq, session: Session
+    ) -> structs.TSStatus:
+        """One row of texts."""
+        row = [request.prefixPath], [request.timestamp], [request.measurements], [request.values]
+        return await self._insert_texts(row, session, request.isAligned)
+
+    async def insert_string_records(
+        self, request: structs.TSInsertStringRecordsReq | structs.TSInsertStringRecordsOfOneDeviceReq, session: Session
+    ) -> structs.TSStatus:
+        """Rows of texts, of one device or of any."""
+        return await self._insert_texts(_lists(request), session, request.isAligned)
+
+    async def _insert_texts(self, rows: _Lists, session: Session, is_aligned: bool | None) -> structs.TSStatus:
+        finder = CatalogReader(self._clients.node, self._clients.statements.new_context(session))
+        return await self._insert(await blocks_of_texts(*rows, finder, is_aligned=bool(is_aligned)), session)
+
+    # -- tablets -----------------------------------------------------------------------------------------------------
+
+    async def insert_tablet(self, request: structs.TSInsertTabletReq, session: Session) -> structs.TSStatus:
+        """Many rows of one device, by column."""
+        columns = request.measurements, request.types, request.size, request.timestamps, request.values
+        tablet = Tablet(request.prefixPath, *columns)
+        if request.isCompressed:
+            # A few encoded bytes can stand for millions of rows, so only a user who may write can cause that work.
+            try:
+                check_privilege(tablet, Permissions(self._clients.node, session))
+            except RequestError as refusal:
+                return await self._insert(RowBlocks(1, [], [(refusal, [0])]), session)
+            max_bytes = self._clients.node.context.settings.frame_max_mb * MIB
+            plain_bytes = min(max_bytes, plain_size(tablet, request.compressType or 0))
+            if plain_bytes > SMALL_REQUEST_BYTES and (ticket := self._clients.node.context.admission.ticket):
+                ticket.reserve(plain_bytes)
+            tablet = plain_tablet(tablet, request.encodingTypes or (), request.compressType or 0, max_bytes)
+        return await self._insert(blocks_of_tablets([tablet], is_aligned=bool(request.isAligned)), session)
+
+    async def insert_tablets(self, request: structs.TSInsertTabletsReq, session: Session) -> structs.TSStatus:
+        """Tablets of any devices."""
+        names, types, sizes = request.measurementsList, request.typesList, request.sizeList
+        times, values = request.timestampsList, request.valuesList
+        check_lengths(
+            devices=request.prefixPaths, measurements=names, types=types, sizes=sizes, times=times, values=values
+        )
+        tablets = list(map(Tablet, request.prefixPaths, names, types, sizes, times, values))
+        rows = blocks_of_tablets(tablets, is_aligned=bool(request.isAligned))
+        return await self._insert(rows, session, is_about_many=True)
+
+    # -- shared ------------------------------------------------------------------------------------------------------
+
+    async def _insert(self, rows: RowBlocks, session: Session, *, is_about_many: bool = False) -> structs.TSStatus:
+        """With `is_about_many`, the client expects an answer for each part of the request, not one for all."""
+        errors = await self._clients.insert_rows(rows, session)
+        if errors:
+            raise PartsRefused(errors.values(), self._statuses.of_parts(list(map(errors.get, range(rows.count)))))
+        if not session.follows_redirects or (is_about_many and _has_many_devices(rows)):
+            return self._statuses.success
+        leaders = self._clients.other_leaders(rows)
+        if is_about_many:
+            return self._statuses.redirected_parts(leaders)
+        return self._statuses.redirected(leaders[0] if leaders else None)
+
+
+def _has_many_devices(rows: RowBlocks) -> bool:
+    devices: set[str] = set()
+    for each in rows.blocks:
+        devices.update(each.block.devices[: REDIRECTED_DEVICES_MAX + 1])
+        if len(devices) > REDIRECTED_DEVICES_MAX:
+            return True
+    return False
+
+
+def _records(request: structs.TSInsertRecordsReq | structs.TSInsertRecordsOfOneDeviceReq) -> RowBlocks:
+    return blocks_of_records(*_lists(request), is_aligned=bool(request.isAligned))
+
+
+def _lists(request: _OfAnyDevices | _OfOneDevice) -> _Lists:
+    times, names, values = request.timestamps, request.measurementsList, request.valuesList
+    devices = request.prefixPaths if isinstance(request, _OfAnyDevices) else [request.prefixPath] * len(times)
+    check_lengths(devices=devices, times=times, measurements=names, values=values)
+    return devices, times, names, values

@@ -1,0 +1,79 @@
+"""The calls of the client port that list and scan many devices (extension, since format 5)."""
+
+from iotdb_cluster.protocol.payloads.device_scans import decode_scan
+from iotdb_cluster.protocol.payloads.devices import encode_devices, encode_page
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.query.context import QueryTooLarge
+from iotdb_cluster.server.query.scan.device_kinds import list_devices, schema_version
+from iotdb_cluster.server.query.scan.devices import ReadGrants, scan_devices
+from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.scan_checks import check_scan
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.services.convert import ordinal, status
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.formats import Feature
+from iotdb_cluster.types.paths import stored_nodes, stored_path
+
+
+class DeviceService:
+    """Each call is a query of its own, with the session's grants, consistency level and time limit."""
+
+    def __init__(self, clients: Clients) -> None:
+        self._node = clients.node
+        self._statements = clients.statements
+
+    async def schema_version(self, session_id: int, pattern: str, session: Session) -> structs.SchemaVersionAnswer:
+        finder, grants = await self._begin(session)
+        version = await schema_version(finder, stored_path(pattern), grants)
+        return structs.SchemaVersionAnswer(status=status(), version=version)
+
+    async def list_devices(self, session_id: int, pattern: str, session: Session) -> structs.DevicesAnswer:
+        finder, grants = await self._begin(session)
+        devices = await list_devices(finder, stored_path(pattern), grants)
+        data = encode_devices(devices)
+        if len(data) > self._node.page_max_bytes:
+            raise QueryTooLarge(
+                f"the list of {len(devices.paths)} devices is larger than half of frame_max_mb: use a narrower pattern"
+            )
+        return structs.DevicesAnswer(status=status(), devices=data)
+
+    async def scan_devices(self, session_id: int, request: structs.DeviceScan, session: Session) -> structs.ScanAnswer:
+        return await self._scan(scan_of(request), session)
+
+    async def query_devices(self, session_id: int, request: bytes, session: Session) -> structs.ScanAnswer:
+        return await self._scan(decode_scan(request), session)
+
+    async def _scan(self, scan: DeviceScan, session: Session) -> structs.ScanAnswer:
+        check_scan(scan)
+        finder, grants = await self._begin(session, Feature.SCAN_CLAUSES if scan.has_clauses else Feature.DEVICE_SCANS)
+        scanned = await scan_devices(finder, scan, grants)
+        return structs.ScanAnswer(
+            status=status(),
+            positions=scanned.positions[: len(scanned.page.counts)],
+            page=encode_page(scanned.page),
+            isFull=scanned.is_full,
+        )
+
+    async def _begin(
+        self, session: Session, feature: Feature = Feature.DEVICE_SCANS
+    ) -> tuple[RouteFinder, ReadGrants | None]:
+        context = self._statements.new_context(session)
+        context.is_abandoned = session.is_abandoned
+        context.take_turns(self._node.context.admission, session.user)
+        finder = RouteFinder(self._node, context)
+        (await finder.sync_meta()).require(feature)
+        permissions = Permissions(self._node, session)
+        return finder, None if permissions.is_unlimited else ReadGrants(permissions.places(READ_TIMESERIES))
+
+
+def scan_of(request: structs.DeviceScan) -> DeviceScan:
+    return DeviceScan(
+        devices=[stored_path(device) for device in request.devices],
+        measurements=None if request.measurements is None else frozenset(stored_nodes(request.measurements)),
+        first=request.first,
+        last=request.last,
+        rows=ordinal(RowChoice, request.rows, "choice of rows"),
+        resume=request.resume,
+    )

@@ -1,0 +1,23 @@
+"""Converts the report of a job on the client port (extension, since format 6)."""
+
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.services.convert import ordinal
+from iotdb_cluster.types.jobs import Incident, JobState, JobStatus
+
+
+def job_status_of(sent: structs.JobStatus) -> JobStatus:
+    return JobStatus(
+        kind=sent.kind,
+        name=sent.name,
+        interval_ms=sent.intervalMs,
+        state=ordinal(JobState, sent.state, "state of a job"),
+        reason=sent.reason,
+        progress=sent.progress,
+        counts=tuple(sorted(sent.counts.items())),
+        last_fault=_incident_of(sent.lastFault),
+        last_drop=_incident_of(sent.lastDrop),
+    )
+
+
+def _incident_of(sent: structs.JobIncident | None) -> Incident | None:
+    return None if sent is None else Incident(sent.text, sent.ageMs)

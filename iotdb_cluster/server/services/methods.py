@@ -1,0 +1,325 @@
+"""Every method of every port: its handler, who may call it, and how it answers an error."""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any
+
+from iotdb_cluster.errors import ErrorKind, NotAuthenticated, RequestError, StatusCode
+from iotdb_cluster.protocol.rpc.dispatch import Access, Method, Service
+from iotdb_cluster.protocol.rpc.handshake import MIXED_WITH_FORMAT_1
+from iotdb_cluster.protocol.wire import structs, structs_v3
+from iotdb_cluster.protocol.wire.codec import Call
+from iotdb_cluster.server.query.cursors import OpenQueries
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.requests.sessions import Sessions
+from iotdb_cluster.server.services.backups import BackupService
+from iotdb_cluster.server.services.client_calls import RowHandler
+from iotdb_cluster.server.services.convert import status, status_of
+from iotdb_cluster.server.services.current.client import PROTOCOL_V3, CurrentClientService
+from iotdb_cluster.server.services.current.writes import CurrentWriteService
+from iotdb_cluster.server.services.devices import DeviceService
+from iotdb_cluster.server.services.peers.data import DataService
+from iotdb_cluster.server.services.peers.error_kinds import kind_to_send
+from iotdb_cluster.server.services.peers.fragments import FragmentService
+from iotdb_cluster.server.services.peers.meta import MetaService
+from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.server.services.pipes import PipeService, pipe_refusal
+from iotdb_cluster.server.services.v2020.client import PROTOCOL_V1, ClientService
+from iotdb_cluster.types.dialect import ClientProtocol
+
+ANYONE, SESSION, NODE, MIRRORED = Access
+
+_OPERATOR_METHODS = ("report", "setReplicas", "resetPassword")
+"""The methods for callers with the secret that also accept the certificate of a client."""
+
+_REPLICATING = frozenset({"propose", "executeNonQueryPlan", "appendEntries", "appendEntry", "sendHeartBeat"})
+"""The methods that a write causes between nodes."""
+
+_HOW_TO_PROVE = (
+    "On this connection, first call hello and then prove, which are in extension.thrift. "
+    'docs/thrift.md explains that under "The secret and TLS", and thrift/examples has the code in five languages'
+)
+
+NO_SESSION_ID = -1
+UNKNOWN_ZONE = "Unknown time zone"
+
+
+def _raft_methods(service: RaftService) -> dict[str, Method]:
+    return {
+        "sendHeartBeat": Method(service.send_heart_beat, NODE),
+        "startElection": Method(service.start_election, NODE),
+        "appendEntries": Method(service.append_entries, NODE),
+        "appendEntry": Method(service.append_entry, NODE),
+        "sendSnapshot": Method(service.send_snapshot, NODE),
+        "executeNonQueryPlan": Method(service.execute_non_query_plan, MIRRORED, status_of),
+        "requestCommitIndex": Method(service.request_commit_index, MIRRORED),
+        "pullTimeSeriesSchema": Method(service.pull_time_series_schema, MIRRORED),
+        "readFile": Method(service.read_file, MIRRORED),
+        # the extension
+        "hello": Method(service.hello, ANYONE, if_malformed=MIXED_WITH_FORMAT_1),
+        "prove": Method(service.prove, ANYONE),
+        "vote": Method(service.vote, NODE),
+        "timeoutNow": Method(service.timeout_now, NODE),
+        "checkLog": Method(service.check_log, NODE),
+        "propose": Method(service.propose, NODE),
+        "readIndex": Method(service.read_index, NODE),
+        "exile": Method(service.exile, NODE),
+        "probe": Method(service.probe, NODE),
+        "report": Method(service.report, NODE),
+    }
+
+
+def meta_service(parts: ClusterPorts) -> Service:
+    service = MetaService(parts)
+    methods = _raft_methods(service) | {
+        "addNode": Method(service.add_node, MIRRORED),
+        "findPlace": Method(service.find_place, NODE),
+        "removeNode": Method(service.remove_node, MIRRORED),
+        "setReplicas": Method(service.set_replicas, NODE),
+        "resetPassword": Method(service.reset_password, NODE),
+        "queryNodeStatus": Method(service.query_node_status, ANYONE),
+        "checkAlive": Method(service.check_alive, ANYONE),
+    }
+    return Service(
+        "MetaExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts), writes=_REPLICATING
+    )
+
+
+def data_service(parts: ClusterPorts, open_queries: OpenQueries) -> Service:
+    service, queries = DataService(parts), FragmentService(parts.node, open_queries)
+    methods = _raft_methods(service) | {
+        "querySingleSeries": Method(service.query_single_series, MIRRORED),
+        "fetchSingleSeries": Method(service.fetch_single_series, MIRRORED),
+        "querySingleSeriesByTimestamp": Method(service.query_single_series_by_timestamp, MIRRORED),
+        "fetchSingleSeriesByTimestamp": Method(service.fetch_single_series_by_timestamp, MIRRORED),
+        "endQuery": Method(service.end_query, MIRRORED),
+        "getAllPaths": Method(service.get_all_paths, MIRRORED),
+        "pullSnapshot": Method(service.pull_snapshot, MIRRORED),
+        # the extension
+        "offerStore": Method(service.offer_store, NODE),
+        "pullMove": Method(service.pull_move, NODE),
+        "committedHistory": Method(service.committed_history, NODE),
+        "nearlyFull": Method(service.nearly_full, NODE),
+        "findSeries": Method(queries.find_series, NODE),
+        "gather": Method(queries.gather, NODE),
+        "extent": Method(queries.extent, NODE),
+        "openRows": Method(queries.open_rows, NODE),
+        "fetchRows": Method(queries.fetch_rows, NODE),
+        "scanGroup": Method(queries.scan_group, NODE),
+        "lastPoints": Method(queries.last_points, NODE),
+        "changedTimes": Method(queries.changed_times, NODE),
+        "runningQueries": Method(queries.running_queries, NODE),
+        "refusedWrites": Method(queries.refused_writes, NODE),
+    }
+    return Service(
+        "DataExtension", methods, partial(_admit_to_cluster, parts), partial(_kind_for_peer, parts), writes=_REPLICATING
+    )
+
+
+def client_service(
+    service: ClientService, backups: BackupService, devices: DeviceService, pipes: PipeService
+) -> Service:
+    """The client port for IoTDB 0.10's interface: `TSIService`, with the extension."""
+    executed = _in_answer(structs.TSExecuteStatementResp)
+    batch_executed = _in_answer(structs.TSExecuteBatchStatementResp)
+    not_opened = _in_answer(structs.TSOpenSessionResp, serverProtocolVersion=PROTOCOL_V1, sessionId=NO_SESSION_ID)
+    not_fetched = _in_answer(structs.TSFetchResultsResp, hasResultSet=False, isAlign=False)
+    not_inserted = _in_answer(structs.InsertBlocksAnswer, refused=[])
+    recording = service.recording_refusals
+    methods = {
+        "openSession": Method(service.open_session, ANYONE, not_opened),
+        "closeSession": Method(service.close_session, SESSION, status_of),
+        "getProperties": Method(service.get_properties, ANYONE),
+        "getTimeZone": Method(service.get_time_zone, SESSION, _no_time_zone),
+        "setTimeZone": Method(service.set_time_zone, SESSION, status_of),
+        "requestStatementId": Method(service.request_statement_id, ANYONE),
+        "setStorageGroup": Method(service.set_storage_group, SESSION, status_of),
+        "createTimeseries": Method(service.create_timeseries, SESSION, status_of),
+        "deleteTimeseries": Method(service.delete_timeseries, SESSION, status_of),
+        "deleteStorageGroups": Method(service.delete_storage_groups, SESSION, status_of),
+        "insert": Method(recording(service.insert), SESSION, status_of),
+        "insertBatch": Method(recording(service.insert_batch), SESSION, batch_executed),
+        "insertRowInBatch": Method(recording(service.insert_row_in_batch), SESSION, _one_row),
+        "deleteData": Method(service.delete_data, SESSION, status_of),
+        "testInsertRow": _network_test(status()),
+        "testInsertBatch": _network_test(structs.TSExecuteBatchStatementResp(status=status(), result=[])),
+        "testInsertRowInBatch": _network_test(_one_row(None)),
+        "executeStatement": Method(service.execute_statement, SESSION, executed),
+        "executeQueryStatement": Method(service.execute_query_statement, SESSION, executed),
+        "executeUpdateStatement": Method(service.execute_update_statement, SESSION, executed),
+        "executeBatchStatement": Method(service.execute_batch_statement, SESSION, batch_executed),
+        "fetchResults": Method(service.fetch_results, SESSION, not_fetched),
+        "closeOperation": Method(service.close_operation, SESSION, status_of),
+        "cancelOperation": Method(service.cancel_operation, SESSION, status_of),
+        "fetchMetadata": Method(service.fetch_metadata, SESSION, _in_answer(structs.TSFetchMetadataResp)),
+        # the extension
+        "query": Method(service.query, SESSION, _no_query),
+        "report": Method(service.report, SESSION),
+        "health": Method(service.health, ANYONE),
+        "hasDefaultPassword": Method(service.has_default_password, ANYONE),
+        "insertBlocks": Method(recording(service.insert_blocks), SESSION, not_inserted),
+        "reportRefusal": Method(service.report_refusal, SESSION),
+        "mayMaintain": Method(service.may_maintain, SESSION),
+        "reportJob": Method(service.report_job, SESSION, status_of),
+        "tagKeys": Method(service.tag_keys, SESSION, _in_answer(structs.TagKeysAnswer, found=[])),
+        "claimTagKeys": Method(
+            service.claim_tag_keys, SESSION, _in_answer(structs.ClaimedTagKeys, version=0, separatesPolicies=False)
+        ),
+        "schemaVersion": Method(devices.schema_version, SESSION, _in_answer(structs.SchemaVersionAnswer)),
+        "listDevices": Method(devices.list_devices, SESSION, _in_answer(structs.DevicesAnswer)),
+        "scanDevices": Method(devices.scan_devices, SESSION, _in_answer(structs.ScanAnswer)),
+        "queryDevices": Method(devices.query_devices, SESSION, _in_answer(structs.ScanAnswer)),
+        "pipeView": Method(pipes.view, SESSION, pipe_refusal),
+        "pipeStep": Method(pipes.step, SESSION, pipe_refusal),
+        "pipeSchema": Method(pipes.schema, SESSION, pipe_refusal),
+        "pipeTallies": Method(pipes.digests, SESSION, pipe_refusal),
+        "pipeSeries": Method(pipes.series, SESSION, pipe_refusal),
+        "pipeRows": Method(pipes.rows, SESSION, pipe_refusal),
+        "pipeRemovals": Method(pipes.removals, SESSION, pipe_refusal),
+        "backupCatalog": Method(backups.catalog, SESSION),
+        "backupOffer": Method(backups.offer, SESSION),
+        "backupRead": Method(backups.read, SESSION),
+        "backupStep": Method(backups.log_step, SESSION),
+        "restorePlans": Method(backups.restore, SESSION),
+        "mergeSchema": Method(backups.merge_schema, SESSION),
+    }
+    return Service(
+        "ClientExtension", methods, partial(_admit_client, service.sessions, by_id=True), writes=_inserts_among(methods)
+    )
+
+
+def current_client_service(clients: Clients, dialect: ClientProtocol) -> Service:
+    """The client port for current clients: `IClientRPCService`."""
+    service = CurrentClientService(clients, dialect, as_blocks=False)
+    in_blocks = CurrentClientService(clients, dialect, as_blocks=True)
+    writes = CurrentWriteService(clients, dialect)
+    refused = service.statuses.of_error
+    executed = _in_answer(structs_v3.TSExecuteStatementResp, refused)
+    not_fetched = _in_answer(structs_v3.TSFetchResultsResp, refused, hasResultSet=False, isAlign=True)
+    not_opened = _in_answer(
+        structs_v3.TSOpenSessionResp, refused, serverProtocolVersion=PROTOCOL_V3, sessionId=NO_SESSION_ID
+    )
+    no_time_zone = _in_answer(structs_v3.TSGetTimeZoneResp, refused, timeZone=UNKNOWN_ZONE)
+    no_template = _in_answer(structs_v3.TSQueryTemplateResp, refused, queryType=0)
+    methods = {
+        "openSession": Method(service.open_session, ANYONE, not_opened),
+        "requestStatementId": Method(service.request_statement_id, ANYONE),
+        "getTimeZone": Method(service.get_time_zone, SESSION, no_time_zone),
+        "getProperties": Method(service.get_properties, ANYONE),
+        "executeFastLastDataQueryForOneDeviceV2": Method(in_blocks.query_last_data_of_device, SESSION, executed),
+        "executeFastLastDataQueryForOnePrefixPath": Method(in_blocks.query_last_data_below, SESSION, executed),
+        "querySchemaTemplate": Method(service.refuse_template, SESSION, no_template),
+    }
+    for suffix, queries in (("", service), ("V2", in_blocks)):
+        methods |= {
+            f"executeStatement{suffix}": Method(queries.execute, SESSION, executed),
+            f"executeQueryStatement{suffix}": Method(queries.execute, SESSION, executed),
+            f"executeUpdateStatement{suffix}": Method(queries.execute, SESSION, executed),
+            f"executeRawDataQuery{suffix}": Method(queries.query_raw_data, SESSION, executed),
+            f"executeLastDataQuery{suffix}": Method(queries.query_last_data, SESSION, executed),
+            f"executeAggregationQuery{suffix}": Method(queries.query_aggregations, SESSION, executed),
+            f"fetchResults{suffix}": Method(queries.fetch_results, SESSION, not_fetched),
+        }
+    of_rows: dict[str, RowHandler] = {
+        "insertRecord": writes.insert_record,
+        "insertRecords": writes.insert_records,
+        "insertRecordsOfOneDevice": writes.insert_records_of_one_device,
+        "insertStringRecord": writes.insert_string_record,
+        "insertStringRecords": writes.insert_string_records,
+        "insertStringRecordsOfOneDevice": writes.insert_string_records,
+        "insertTablet": writes.insert_tablet,
+        "insertTablets": writes.insert_tablets,
+    }
+    with_status_only: dict[str, Callable[..., Any]] = {
+        "closeSession": service.close_session,
+        "setTimeZone": service.set_time_zone,
+        "setStorageGroup": service.set_storage_group,
+        "deleteStorageGroups": service.delete_storage_groups,
+        "createTimeseries": service.create_timeseries,
+        "createMultiTimeseries": service.create_multi_timeseries,
+        "createAlignedTimeseries": service.create_aligned_timeseries,
+        "deleteTimeseries": service.delete_timeseries,
+        **{name: service.recording_refusals(handler) for name, handler in of_rows.items()},
+        "deleteData": service.delete_data,
+        "executeBatchStatement": service.execute_batch,
+        "closeOperation": service.close_operation,
+        "cancelOperation": service.cancel_operation,
+        **dict.fromkeys(_TEMPLATE_CALLS, service.refuse_template),
+    }
+    methods |= {name: Method(handler, SESSION, refused) for name, handler in with_status_only.items()}
+    methods |= dict.fromkeys(_NETWORK_TESTS, _network_test(service.statuses.success))
+    return Service(
+        "IClientRPCService", methods, partial(_admit_client, service.sessions), writes=_inserts_among(methods)
+    )
+
+
+_NETWORK_TESTS = (
+    "testInsertRecord", "testInsertRecords", "testInsertRecordsOfOneDevice", "testInsertStringRecord",
+    "testInsertStringRecords", "testInsertTablet", "testInsertTablets", "testConnectionEmptyRPC",
+)  # fmt: skip
+_TEMPLATE_CALLS = (
+    "createSchemaTemplate", "appendSchemaTemplate", "pruneSchemaTemplate", "setSchemaTemplate", "unsetSchemaTemplate",
+    "dropSchemaTemplate", "createTimeseriesUsingSchemaTemplate",
+)  # fmt: skip
+
+
+def _inserts_among(methods: Iterable[str]) -> frozenset[str]:
+    return frozenset(name for name in methods if name.startswith("insert"))
+
+
+def _admit_to_cluster(parts: ClusterPorts, access: Access, call: Call, caller: Caller) -> Caller:
+    """Raise `NotAuthenticated` for a caller that must know the secret and has not proved it."""
+    if access is NODE and caller.certificate and not caller.peer and call.method not in _OPERATOR_METHODS:
+        raise NotAuthenticated(f"{call.method} is served only to a node whose certificate has its name")
+    is_open = not caller.is_proven and parts.node.context.settings.are_cluster_ports_open
+    if caller.is_proven or access is ANYONE or (access is MIRRORED and is_open):
+        return caller
+    if access is MIRRORED:
+        raise NotAuthenticated(
+            f"{call.method} needs the cluster_secret, because open_cluster_ports is false on this node. {_HOW_TO_PROVE}"
+        )
+    raise NotAuthenticated(f"{call.method} needs the cluster_secret. {_HOW_TO_PROVE}")
+
+
+def _kind_for_peer(parts: ClusterPorts, error: RequestError, caller: Caller) -> ErrorKind | None:
+    """Only other nodes get the kind of an error. Clients of the mirrored calls get the exception of IoTDB 0.10."""
+    return None if caller.peer is None else kind_to_send(error, parts.node.cluster.state.format)
+
+
+def _admit_client(sessions: Sessions, access: Access, call: Call, connection: Any, *, by_id: bool = False) -> Any:
+    """The caller's session, or the connection if the method needs no session.
+
+    With `by_id`, the first argument of the call names the session. Otherwise it is that of the connection.
+    """
+    if access is not SESSION:
+        return connection
+    first = call.args[0]
+    session = sessions.find(first if isinstance(first, int) else first.sessionId) if by_id else sessions.of(connection)
+    if call.method != "closeSession":
+        sessions.check(session)
+    return session
+
+
+def _network_test(answer: object) -> Method:
+    """A method with which clients measure the network: the request is read, and nothing is stored."""
+    return Method(lambda *_: answer, ANYONE)
+
+
+def _in_answer(
+    answer: Callable[..., Any], to_status: Callable[[RequestError], Any] = status_of, **fields: object
+) -> Callable[[RequestError], Any]:
+    """Answer an error by a struct that has its status and these other fields."""
+    return lambda error: answer(status=to_status(error), **fields)
+
+
+def _no_time_zone(error: RequestError) -> structs.TSGetTimeZoneResp:
+    return structs.TSGetTimeZoneResp(status=status(StatusCode.GENERATE_TIME_ZONE_ERROR), timeZone=UNKNOWN_ZONE)
+
+
+def _one_row(outcome: RequestError | None) -> structs.TSExecuteInsertRowInBatchResp:
+    return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=[status_of(outcome)])
+
+
+def _no_query(error: RequestError) -> structs.QueryAnswer:
+    answer = structs.TSExecuteStatementResp(status=status_of(error))
+    return structs.QueryAnswer(answer=answer, isAll=False, errorKind=error.kind)

@@ -1,0 +1,193 @@
+"""`TSDataService`: reads, paths and snapshots on the data port (docs/internals/wire/cluster.md)."""
+
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Any
+
+from iotdb_cluster.cluster.controllers.drop_leftovers import check_offer
+from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.raft.events import CommitReported
+from iotdb_cluster.cluster.replication.runtime import unknown_group
+from iotdb_cluster.cluster.replication.waiting import NotLeader
+from iotdb_cluster.errors import NoReplica, RequestError, Unsupported
+from iotdb_cluster.protocol.payloads.batches import NO_MORE, encode_batch
+from iotdb_cluster.protocol.payloads.filters import decode_filter
+from iotdb_cluster.protocol.payloads.scalars import encode_value
+from iotdb_cluster.protocol.rpc.transport import Port
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.query.fragments.mirrored import OpenPoints, OpenSeries
+from iotdb_cluster.server.query.fragments.series_checks import check_series, check_type
+from iotdb_cluster.server.query.predicates import time_test
+from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
+from iotdb_cluster.server.query.scan.sources import LocalRows
+from iotdb_cluster.server.services import convert
+from iotdb_cluster.server.services.convert import ordinal
+from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.storage.columns.values import Value
+from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.history import CommittedHistory
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.schema import DataType
+
+
+class DataService(RaftService):
+    """Handles `TSDataService`. The header of a request selects a `DataGroupMember` (`datagroup.member`)."""
+
+    def __init__(self, parts: ClusterPorts) -> None:
+        super().__init__(parts, Port.DATA)
+
+    async def query_single_series(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
+        condition = None if request.filterBytes is None else decode_filter(request.filterBytes)
+        member, asked = await self._asked(request)
+        if member is None:
+            return self._node.readers.open(await self._mirrored.spread_points(asked, condition))
+        # A series that does not exist has an empty reader (docs/internals/wire/cluster.md).
+        source = member.store.open_series(asked.path, condition)
+        check_held(member, slots_here(self._node, member, asked.path))
+        rows = LocalRows(asked.data_type, source, self._node.context.settings.fetch_size)
+        return self._node.readers.open(self._mirrored.points(asked, rows))
+
+    async def query_single_series_by_timestamp(self, request: structs.SingleSeriesQueryRequest, caller: Caller) -> int:
+        """Open a reader for single values. A filter is ignored, as in IoTDB 0.10."""
+        member, asked = await self._asked(request)
+        if member is None:
+            await self._spread_value(asked, 0)  # It checks the type.
+        return self._node.readers.open(asked)
+
+    def fetch_single_series(self, header: structs.Node, reader_id: int, caller: Caller) -> bytes:
+        """The reader also ends with an error, because it may have lost points by that."""
+        node, rows = self._node, None
+        reader = node.readers.find(convert.group_of(header), reader_id, OpenPoints)
+        try:
+            if not reader.pages.is_at_end:
+                rows, _ = reader.next_page(node.context.settings.fetch_size, node.page_max_bytes, self._read_deadline())
+        finally:
+            if not rows:
+                node.readers.mark_ended(reader_id)
+        return encode_batch(reader.pages.data_types[0], rows.times, rows.columns[0].values) if rows else NO_MORE
+
+    async def fetch_single_series_by_timestamp(
+        self, header: structs.Node, reader_id: int, timestamp: int, caller: Caller
+    ) -> bytes:
+        """The value at one time; empty if there is none. Times may come in any order."""
+        reader = self._node.readers.find(convert.group_of(header), reader_id, OpenSeries)
+        if self._node.cluster.is_spread(reader.path):
+            value = await self._spread_value(reader, timestamp)
+        else:
+            member = self._member_here(header)
+            check_type(member.store.find(reader.path), reader.data_type)
+            value = member.store.value_at(reader.path, timestamp)
+            check_held(member, slots_here(self._node, member, reader.path))
+        return b"" if value is None else encode_value(reader.data_type, value)
+
+    async def _spread_value(self, series: OpenSeries, time: int) -> Value | None:
+        with closing(await self._mirrored.spread_points(series, time_test(CompareOp.EQ, time).test)) as points:
+            return next(iter((await points.pages.page(1, 0)).columns[0].values), None)
+
+    def end_query(self, header: structs.Node, requester: structs.Node, query_id: int, caller: Caller) -> None:
+        self._node.readers.end_query(NodeId(requester.nodeIdentifier), query_id)
+
+    async def get_all_paths(self, header: structs.Node, path: str, caller: Caller) -> Sequence[str]:
+        return [schema.path for schema in await self._series(header, path)]
+
+    async def pull_snapshot(self, request: structs.PullSnapshotRequest, caller: Caller) -> structs.PullSnapshotResp:
+        member = self._data_member(request.header)
+        if member is None or member.leader != self._node.context.me.identifier:
+            answer: structs.PullSnapshotResp = await self._pull_elsewhere(member, request, caller)
+            return answer
+        slots = [slot for slot in sorted(set(request.requiredSlots)) if 0 <= slot < SLOT_COUNT]
+        snapshots = await member.slots_snapshot(slots, self._read_deadline())
+        await self._node.cluster.catch_up(self._read_deadline())
+        state = self._node.cluster.state
+        for path in filter(state.slot_map.is_spread, state.databases):
+            if slot_of(path) in slots and member.slots.states.state_of(slot_of(path)).is_held:
+                raise Unsupported(f"{path} is spread, so slot {slot_of(path)} lacks its files: use querySingleSeries")
+        return structs.PullSnapshotResp(snapshotBytes=snapshots or None)
+
+    async def offer_store(
+        self, header: structs.Node, at_least: int, committed: structs.CommittedHistory | None, caller: Caller
+    ) -> bytes:
+        """All data of a group that this member has applied, to repair another member."""
+        member = self._member_here(header)
+        if committed is not None:
+            self._node.context.runtime.post(member.group, CommitReported(convert.history_of(committed)))
+        return await member.offer_store(at_least, self._read_deadline())
+
+    async def pull_move(
+        self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, caller: Caller
+    ) -> structs.PullMoveAnswer:
+        """An install in the member's log comes first: its files are served whatever the meta log says."""
+        member = self._member_here(header)
+        install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)
+        record = self._node.cluster.state.moves.record(move)
+        if install is not None:
+            content, places = member.offer_install(install)
+        elif digest is not None:
+            raise RequestError(f"the log of data group {member.group} does not hold this install of move {move} here")
+        elif record is None or record.move.role_of(member.group) is None:
+            raise RequestError(f"no move {move} of the data group of header {member.group} is known here")
+        else:
+            check_offer(member.store, self._node.cluster.state, record.move)
+            content, places = await member.offer_move(record, self._read_deadline(), fenced=fenced)
+        return structs.PullMoveAnswer(content=content.encode(), paths=list(places))
+
+    async def committed_history(self, header: structs.Node | None, caller: Caller) -> structs.CommittedHistory:
+        """Extension: what the replica of this node has committed, or had when it was dropped."""
+        runtime = self._node.context.runtime
+
+        def look() -> CommittedHistory:
+            member = self._raft_member(header)
+            if member is None:
+                return runtime.journal.dropped_history(convert.group_of(header))
+            return member.raft.committed_history
+
+        return convert.history_struct(await runtime.run_in_turn(look).within(self._read_deadline()))
+
+    def nearly_full(self, header: structs.Node, caller: Caller) -> None:
+        member = self._data_member(header)
+        if member is not None and caller.peer is not None:
+            member.room.note_full(caller.peer.identifier)
+
+    async def _pull_elsewhere(
+        self, member: DataGroupMember | None, request: structs.PullSnapshotRequest, caller: Caller
+    ) -> Any:
+        if member is None:
+            return await self._forward(request.header, "pullSnapshot", (request,), caller)
+        leader = None if member.leader is None else self._node.context.address_book.find(member.leader)
+        if leader is None or caller.peer is not None:
+            raise NotLeader("this member does not lead the group: ask again", member.leader)
+        timeout_ms = self._node.context.settings.connection_time_out_ms
+        return await self._parts.peers.transport.call(leader, Port.DATA, "pullSnapshot", (request,), timeout_ms)
+
+    async def _asked(self, request: structs.SingleSeriesQueryRequest) -> tuple[DataGroupMember | None, OpenSeries]:
+        """The member that holds a series, after it has caught up with its leader. None if the database is spread."""
+        data_type, cluster = ordinal(DataType, request.dataTypeOrdinal, "dataTypeOrdinal"), self._node.cluster
+        paths.check_series(path := paths.stored_path(request.path))
+        self._data_member(request.header)
+        requester = NodeId(request.requester.nodeIdentifier)
+        asked = OpenSeries(convert.group_of(request.header), requester, request.queryId, path, data_type)
+        if cluster.state.database_of(path) is None:
+            await cluster.catch_up(self._read_deadline())
+        if cluster.is_spread(path):
+            return None, asked
+        member = self._member_here(request.header)
+        await member.catch_up(self._read_deadline())
+        await check_series(self._node, member, path, data_type, self._read_deadline())
+        return member, asked
+
+    def _data_member(self, header: structs.Node | None) -> DataGroupMember | None:
+        """The member for a header; None if other nodes have it. Raises `UnknownGroup`."""
+        member = self._member(header)
+        assert member is None or isinstance(member, DataGroupMember), "the data port serves data groups alone"
+        return member
+
+    def _member_here(self, header: structs.Node) -> DataGroupMember:
+        """The member for a header. If other nodes have it, the error names them, since readers live on one node."""
+        member = self._data_member(header)
+        if member is None:
+            group = convert.group_of(header)
+            addresses = ", ".join(f"{node.ip}:{node.data_port}" for node in self._node.cluster.members_of(group))
+            raise NoReplica(f"{unknown_group(group).message}; its members are {addresses}")
+        return member

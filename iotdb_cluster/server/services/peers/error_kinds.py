@@ -1,0 +1,46 @@
+"""Keeps the class of an error between nodes, if the caller acts on it (docs/internals/wire/cluster.md, "Typed errors").
+
+To add such an error, give its class a new `ErrorKind`, and enter the class here.
+"""
+
+from collections.abc import Mapping
+
+from iotdb_cluster.errors import (
+    BelowSeries,
+    BlockMustBeSplit,
+    ErrorKind,
+    NeedsQuotes,
+    NoReplica,
+    Overloaded,
+    RequestError,
+    SlotMoving,
+    TypeChanged,
+)
+from iotdb_cluster.server.query.context import QueryTooLong
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.old_wording import kind_by_wording
+
+_CLASSES: Mapping[int | None, type[RequestError]] = {
+    each.kind: each
+    for each in (NoReplica, SlotMoving, QueryTooLong, BlockMustBeSplit, BelowSeries, NeedsQuotes, TypeChanged)
+}
+
+
+def kind_to_send(error: RequestError | None, cluster_format: int) -> ErrorKind | None:
+    """The kind that another node is told. None for a success or an ordinary error, and before its format."""
+    feature = (
+        Feature.TYPED_REFUSALS
+        if isinstance(error, BelowSeries | NeedsQuotes | TypeChanged)
+        else Feature.TYPED_ROUTING_ERRORS
+    )
+    if error is None or not supports(cluster_format, feature):
+        return None
+    return error.kind
+
+
+def typed_error(code: int, message: str, kind: int | None) -> RequestError | None:
+    """The error of another node as an instance of its class. None if neither `kind` nor the wording names one."""
+    if Overloaded.matches(code, message):
+        return Overloaded(message)
+    error_class = _CLASSES.get(kind) or _CLASSES.get(kind_by_wording(code, message))
+    return None if error_class is None else error_class(message)

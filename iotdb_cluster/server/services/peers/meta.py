@@ -1,0 +1,62 @@
+"""`TSMetaService`: the calls of the meta port besides Raft (docs/internals/wire/cluster.md)."""
+
+from iotdb_cluster.protocol.payloads.tables import encode_table, layout_of
+from iotdb_cluster.protocol.rpc.nodes import introduction, node_of, node_struct
+from iotdb_cluster.protocol.rpc.transport import Port
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.server.requests.audit import audited
+from iotdb_cluster.server.requests.node_changes import NodeChanges
+from iotdb_cluster.server.requests.statements.accounts import AccountStatements
+from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
+from iotdb_cluster.sql.account_statements import AlterUser
+from iotdb_cluster.types.identity import NodeId, host_of
+
+
+class MetaService(RaftService):
+    """Handles `TSMetaService`. Its state is in this node's `MetaGroupMember` (`metagroup.member`).
+
+    `NodeChanges` proposes each change of nodes to the meta group, and waits until that member has applied it.
+    """
+
+    def __init__(self, parts: ClusterPorts) -> None:
+        super().__init__(parts, Port.META)
+        node = parts.node
+        self._changes = NodeChanges(
+            node.context, node.cluster, node.group_client, parts.introductions, parts.reachability
+        )
+
+    async def add_node(self, struct: structs.Node, caller: Caller) -> structs.AddNodeResponse:
+        """Add a node. The answer has the partition table once the node is in it."""
+        answer, table = await self._changes.add(node_of(struct), host_of(caller.name))
+        encoded = None if table is None else encode_table(layout_of(table))
+        return structs.AddNodeResponse(respNum=answer, partitionTableBytes=encoded)
+
+    async def find_place(self, struct: structs.Introduction, caller: Caller) -> structs.IdentifierRange:
+        identifiers = self._changes.find_place(introduction(struct))
+        return structs.IdentifierRange(first=identifiers[0], last=identifiers[-1])
+
+    async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
+        """Remove the node at this address; other fields are ignored, as in IoTDB 0.10."""
+        return await self._changes.remove(
+            struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier), host_of(caller.name)
+        )
+
+    async def set_replicas(self, count: int, caller: Caller) -> None:
+        await self._changes.set_replicas(count, host_of(caller.name))
+
+    async def reset_password(self, password: str, caller: Caller) -> str:
+        """Give the main account a new password, as ALTER USER would. Returns the name of that account."""
+        node = self._node
+        user, deadline = node.context.settings.username, node.context.write_deadline()
+        with audited("ResetPassword", user, None, host_of(caller.name)):
+            node.cluster.ready_state()
+            await node.cluster.catch_up(deadline)
+            await node.cluster.wait_until_set_up(node.context.clock, deadline)
+            await AccountStatements(node).carry_out(AlterUser(user, password), deadline)
+        return user
+
+    def query_node_status(self, caller: Caller) -> structs.TNodeStatus:
+        return structs.TNodeStatus()
+
+    def check_alive(self, caller: Caller) -> structs.Node:
+        return node_struct(self._node.context.me)

@@ -1,0 +1,164 @@
+"""Decodes the devices and measurements with which `insertRecords` and `insertRowInBatch` begin.
+
+Collectors send the same devices and the same few lists of measurements again and again, but in any selection and
+order. So each device and each list is looked up by its bytes, and decoded only once. A client that repeats even the
+selection and the order gets the layout of its earlier request: that saves a third of the time.
+"""
+
+import struct
+from collections.abc import Callable
+from contextlib import suppress
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.wire.binary_readers import NotCanonical, read_strings
+from iotdb_cluster.protocol.wire.idl import Kind
+from iotdb_cluster.protocol.wire.limits import Limits
+from iotdb_cluster.server.requests.ingest.layout import Positions, RowLayout, RowNames, stored_device
+from iotdb_cluster.types.bounded_cache import BoundedCache
+
+DEVICES_MAX_BYTES = 32 << 20
+"""About 100,000 devices."""
+LISTS_MAX_BYTES = 8 << 20
+LAYOUTS_MAX_BYTES = 24 << 20
+"""About 70 requests of 10,000 values."""
+_KEY_BYTES = 4_096
+_ENTRY_BYTES = 200
+_NAME_BYTES = 64
+"""The memory of an entry of a cache, and of a name in a list, without their characters."""
+
+_HEAD = struct.Struct(">BhBhq")
+"""The head of the first argument, with the session id."""
+LIST_HEAD = struct.Struct(">BhBi")
+"""The head of a list in a struct: type and id of the field, type and number of the elements."""
+_INNER_HEAD = struct.Struct(">Bi")
+_INNER_BEGIN = _INNER_HEAD.pack(Kind.STRING, 0)[:3]
+_SHORT = bytes(3)
+"""How a length below 256 begins."""
+
+
+class _Earlier(NamedTuple):
+    written: bytes
+    names: RowNames
+    types: object
+    layout: RowLayout
+
+
+class RequestHead(NamedTuple):
+    """A request up to its values, which begin at `end`."""
+
+    session_id: int
+    names: RowNames
+    written: bytes
+    """The bytes of the names, and of the head of the values."""
+    key: bytes
+    end: int
+
+
+class RowNamesReader:
+    """All connections share it."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self._devices: BoundedCache[bytes, str] = BoundedCache(DEVICES_MAX_BYTES)
+        """Valid devices in stored form, by the last byte of their length and their name."""
+        self._lists: BoundedCache[bytes, tuple[str, ...]] = BoundedCache(LISTS_MAX_BYTES)
+        self._earlier: BoundedCache[bytes, _Earlier] = BoundedCache(LAYOUTS_MAX_BYTES)
+        """By the first bytes of their names."""
+
+    def read(self, data: bytes, at: int, values: Kind) -> RequestHead:
+        """`values` is the type of the values of a row. Raises one of `GAVE_UP` for an unusual request."""
+        *head, session_id = _HEAD.unpack_from(data, at)
+        *list_head, rows = LIST_HEAD.unpack_from(data, at + _HEAD.size)
+        if head != [Kind.STRUCT, 1, Kind.I64, 1] or list_head != [Kind.LIST, 2, Kind.STRING]:
+            raise NotCanonical
+        if not 0 < 4 * rows <= self._limits.elements:
+            raise NotCanonical
+        begin, values_head = at + _HEAD.size, LIST_HEAD.pack(Kind.LIST, 4, values, rows)
+        # Hashing all names would take longer than comparing them.
+        key = data[begin : begin + _KEY_BYTES].partition(values_head)[0]
+        earlier = self._earlier.get(key)
+        if earlier is not None and data.startswith(earlier.written, begin):
+            return RequestHead(session_id, earlier.names, earlier.written, key, begin + len(earlier.written))
+        following = LIST_HEAD.pack(Kind.LIST, 3, Kind.LIST, rows)
+        devices, are_checked, at = self._read_devices(data, begin + LIST_HEAD.size, rows, following)
+        if not data.startswith(following, at):
+            raise NotCanonical
+        lists, list_of, at = self._read_lists(data, at + LIST_HEAD.size, rows)
+        if not data.startswith(values_head, at):
+            raise NotCanonical
+        end = at + LIST_HEAD.size
+        return RequestHead(session_id, RowNames(devices, lists, list_of, are_checked), data[begin:end], key, end)
+
+    def layout(self, head: RequestHead, types: object, arrange: Callable[[], RowLayout]) -> RowLayout:
+        """The layout of an earlier request with the same names and `types`, or else the result of `arrange`."""
+        earlier = self._earlier.get(head.key)
+        if earlier is not None and earlier.names is head.names and earlier.types == types:
+            return earlier.layout
+        layout = arrange()
+        if not layout.refusals:
+            names = len(head.names.devices) + sum(map(len, head.names.lists))
+            size = 2 * len(head.written) + _NAME_BYTES * names + layout.size_bytes
+            if size <= LAYOUTS_MAX_BYTES:
+                self._earlier.put(head.key, _Earlier(head.written, head.names, types, layout), size)
+        return layout
+
+    def _read_devices(self, data: bytes, at: int, rows: int, following: bytes) -> tuple[list[str], bool, int]:
+        # The end and the cuts are guesses. They are right if all pieces are known, because each has its own length.
+        end = max(at, data.find(following, at))
+        before, *pieces = data[at:end].split(_SHORT, rows)
+        known = list(filter(None, map(self._devices.get, pieces)))
+        if not before and len(known) == rows:
+            return known, True, end
+        names, end = self._read_names(data, at, rows)
+        with suppress(RequestError):  # `layout_of` refuses the rows of such a device
+            return list(map(self._device, names)), True, end
+        return names, False, end
+
+    def _device(self, name: str) -> str:
+        written = name.encode()
+        if len(written) > 255:
+            return stored_device(name)
+        key = len(written).to_bytes() + written
+        return self._devices.get(key) or self._devices.put(key, stored_device(name), _ENTRY_BYTES + 5 * len(key))
+
+    def _read_lists(self, data: bytes, at: int, rows: int) -> tuple[list[tuple[str, ...]], Positions, int]:
+        guess = data[at : data.find(_INNER_BEGIN, at + _INNER_HEAD.size)]
+        key, names = self._list_at(data, at, self._limits.elements, guess)
+        if len(key) * rows <= len(data) and data.startswith(key * rows, at):
+            return [names], np.zeros(rows, np.int64), at + len(key) * rows
+        numbers: dict[bytes, int] = {}
+        lists: list[tuple[str, ...]] = []
+        list_of: list[int] = []
+        allowed = self._limits.elements
+        for _ in range(rows):
+            # A guess again. It is right if these bytes were a whole list before.
+            key = data[at : data.find(_INNER_BEGIN, at + _INNER_HEAD.size)]
+            number = numbers.get(key)
+            if number is None:
+                key, names = self._list_at(data, at, allowed, key)
+                number = numbers.setdefault(key, len(lists))
+                if number == len(lists):
+                    lists.append(names)
+                allowed -= len(names)
+            list_of.append(number)
+            at += len(key)
+        return lists, np.array(list_of, np.int64), at
+
+    def _list_at(self, data: bytes, at: int, allowed: int, guess: bytes) -> tuple[bytes, tuple[str, ...]]:
+        """The bytes and the names of a list of at most `allowed` measurements."""
+        names = self._lists.get(guess)
+        if names is not None:
+            return guess, names
+        kind, count = _INNER_HEAD.unpack_from(data, at)
+        if kind != Kind.STRING or not 0 <= count <= allowed:
+            raise NotCanonical
+        found, end = self._read_names(data, at + _INNER_HEAD.size, count)
+        key = data[at:end]
+        return key, self._lists.put(key, tuple(found), _ENTRY_BYTES + 5 * len(key) + _NAME_BYTES * count)
+
+    def _read_names(self, data: bytes, at: int, count: int) -> tuple[list[str], int]:
+        names, end = read_strings(data, at, count, self._limits.string_bytes)
+        return [name.decode() for name in names], end

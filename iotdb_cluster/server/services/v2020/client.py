@@ -1,0 +1,413 @@
+"""`TSIService`: the client interface of IoTDB 0.10 (docs/internals/wire/client-2020.md).
+
+Converts structs to requests and back.
+
+`services/methods.py` says who may call each handler. If a session is needed, the handler gets it.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+import numpy as np
+import structlog
+
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys
+from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode
+from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
+from iotdb_cluster.protocol.rpc.dispatch import PartsRefused
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.codec import EncodedResult
+from iotdb_cluster.server.query.answer import Answer
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
+from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.show.metadata import MetadataQueries
+from iotdb_cluster.server.requests.clients import Clients
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_of_plans
+from iotdb_cluster.server.requests.jobs import record_report
+from iotdb_cluster.server.requests.permissions import (
+    CREATE_TIMESERIES,
+    INSERT_TIMESERIES,
+    SET_STORAGE_GROUP,
+    Permissions,
+)
+from iotdb_cluster.server.requests.sessions import Caller, Session
+from iotdb_cluster.server.requests.statements.running_queries import sees_all_queries
+from iotdb_cluster.server.requests.writes import row_plan
+from iotdb_cluster.server.services.client_calls import ClientCalls, stored
+from iotdb_cluster.server.services.convert import ordinal, refused_rows, status, status_of
+from iotdb_cluster.server.services.jobs import job_status_of
+from iotdb_cluster.server.services.v2020.row_batches import RowBatch, answer_to_rows, rows_of_request
+from iotdb_cluster.server.services.v2020.single_rows import status_result
+from iotdb_cluster.server.services.v2020.values import first_reply, next_reply, tablet_plan
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.storage.columns.tablets import Tablet
+from iotdb_cluster.storage.columns.values import is_large_integer
+from iotdb_cluster.types import paths
+from iotdb_cluster.types.devices import STRONG_READS
+from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.plans import BlockPlan, PlanKind
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
+from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.wording import warning_text
+from iotdb_cluster.version import INTERFACE_VERSION
+
+log = structlog.get_logger()
+
+PROTOCOL_V1 = 0
+CONFIRM_TIMEOUT_MS = 1_000
+"""Monitoring tools do not wait for long."""
+BATCH_DONE = -2
+BATCH_FAILED = -3
+"""The results of the statements of a batch: JDBC's SUCCESS_NO_INFO and EXECUTE_FAILED."""
+
+
+class WrongStatementKind(RequestError):
+    """A query where another statement is expected, or the other way round."""
+
+
+class ClientService(ClientCalls[structs.TSStatus]):
+    def __init__(self, clients: Clients, own: OwnNode) -> None:
+        super().__init__(clients, status(), status(message="Execute successfully"), status)
+        self._writes, self._deadline, self._own = clients.writes, clients.node.context.write_deadline, own
+        self._row_written = status_result(self._done)
+
+    # -- sessions ----------------------------------------------------------------------------------------------------
+
+    async def open_session(self, request: structs.TSOpenSessionReq, connection: Caller) -> structs.TSOpenSessionResp:
+        configuration = request.configuration or {}
+        session = await self._clients.log_in(
+            connection, request.username, request.password, configuration, ClientProtocol.V2020
+        )
+        if STRONG_READS in configuration:
+            session.consistency = CONSISTENCY_STRONG
+        precision = self._node.precision
+        return structs.TSOpenSessionResp(
+            status=status(message="Login successfully"),
+            serverProtocolVersion=PROTOCOL_V1,
+            sessionId=session.id,
+            # IoTDB 0.10 sends no configuration, which means milliseconds.
+            configuration=None if precision is Precision.MS else {"timestamp_precision": precision.value},
+        )
+
+    async def has_default_password(self, connection: Caller) -> bool:
+        return await self._clients.has_default_password(connection)
+
+    def get_properties(self, connection: Caller) -> structs.ServerProperties:
+        return structs.ServerProperties(
+            version=INTERFACE_VERSION,
+            supportedTimeAggregationOperations=["max_time", "min_time"],
+            timestampPrecision=self._node.cluster.ready_state().precision.value,
+        )
+
+    def report(self, session_id: int, session: Session) -> structs.NodeReport:
+        report, sees = self._own.report(), Permissions(self._node, session).visible()
+        return structs.NodeReport(json=(report.seen(sees) if sees else report).to_json())
+
+    async def health(self, confirm: bool, connection: Caller) -> structs.NodeReport:
+        """The report without databases. Needs no login.
+
+        With `confirm`, it also says how long a majority takes to agree.
+        """
+        quorum_ms = None
+        if confirm and self._node.cluster.member is not None:
+            begun_at_ms = self._node.context.clock.now_ms()
+            try:
+                await self._node.cluster.catch_up(Deadline(begun_at_ms + CONFIRM_TIMEOUT_MS))
+                quorum_ms = self._node.context.clock.now_ms() - begun_at_ms
+            except RequestError as error:
+                log.debug("no_majority", reason=error.message)
+        report = replace(self._own.report().seen(lambda path: False), quorum_ms=quorum_ms)
+        return structs.NodeReport(json=report.to_json())
+
+    def get_time_zone(self, session_id: int, session: Session) -> structs.TSGetTimeZoneResp:
+        return structs.TSGetTimeZoneResp(status=status(), timeZone=session.time_zone)
+
+    def set_time_zone(self, request: structs.TSSetTimeZoneReq, session: Session) -> structs.TSStatus:
+        """An unknown zone is refused with 403, and changes nothing."""
+        session.time_zone = normalised(request.timeZone)
+        return status()
+
+    # -- schema ------------------------------------------------------------------------------------------------------
+
+    async def set_storage_group(self, session_id: int, path: str, session: Session) -> structs.TSStatus:
+        """Create a database; 200 also when it exists already."""
+        path = self._permitted(session, SET_STORAGE_GROUP, path)
+        paths.check_database(path)
+        await self._writes.of(session).databases.create(path, self._deadline())
+        return self._done
+
+    async def create_timeseries(self, request: structs.TSCreateTimeseriesReq, session: Session) -> structs.TSStatus:
+        """Create a series. With `enable_auto_create_schema`, a missing database is created directly below `root`."""
+        path = self._permitted(session, CREATE_TIMESERIES, request.path)
+        schema = TimeseriesSchema(
+            path,
+            ordinal(DataType, request.dataType, "data type"),
+            ordinal(Encoding, request.encoding, "encoding"),
+            ordinal(Compression, request.compressor, "compressor"),
+        )
+        return await self._carry_out(sql.CreateTimeseries(schema), session)
+
+    async def tag_keys(
+        self, session_id: int, path: str, keys: Sequence[str], session: Session
+    ) -> structs.TagKeysAnswer:
+        """Extension: the tag keys of the levels of device paths. `keys` are added if the path has none of this size."""
+        path = paths.stored_path(path)
+        await self._writes.databases.claim_tag_keys(
+            [self._claim(path, keys, session)] if keys else [], self._deadline()
+        )
+        sees, known = Permissions(self._node, session).visible(), self._node.cluster.ready_state().tag_keys
+        found = [each for each in known.below(path) if sees is None or sees(each[0])]
+        return structs.TagKeysAnswer(status=self._done, found=_path_keys(found))
+
+    async def claim_tag_keys(
+        self, session_id: int, database: str, claims: Sequence[structs.PathKeys], known_version: int, session: Session
+    ) -> structs.ClaimedTagKeys:
+        """Extension: `tag_keys` for many paths. Without claims, it asks no other node."""
+        database = paths.stored_path(database)
+        allowed: list[PathKeys] = []
+        for each in claims:
+            if each.keys:
+                # The client sees that the claim had no effect, and gets the reason from `tag_keys`.
+                with suppress(RequestError):
+                    allowed.append(self._claim(paths.stored_path(each.path), each.keys, session))
+        if allowed:
+            await self._writes.databases.claim_tag_keys(allowed, self._deadline())
+        known = self._node.cluster.ready_state().tag_keys
+        # A gateway shares the answer among its users. So it is never filtered: it has all keys of the database or none.
+        writes_to = Permissions(self._node, session).visible([INSERT_TIMESERIES])
+        is_told = known.version != known_version and (writes_to is None or writes_to(database))
+        return structs.ClaimedTagKeys(
+            status=self._done,
+            version=known.version,
+            found=_path_keys(known.below(database)) if is_told else None,
+            separatesPolicies=self._writes.databases.separates_policies(database),
+        )
+
+    def _claim(self, path: str, keys: Sequence[str], session: Session) -> PathKeys:
+        """Raises the error that refuses tag keys for a path."""
+        Permissions(self._node, session).check_tag_keys(path, len(keys))
+        paths.check_device(".".join((path, *map(paths.node_of, keys))))
+        return path, tuple(keys)
+
+    # -- data --------------------------------------------------------------------------------------------------------
+
+    async def insert(self, request: structs.TSInsertReq, session: Session) -> EncodedResult:
+        """One row, values as text."""
+        device = self._writable(session, request)
+        plan = row_plan(device, request.timestamp, request.measurements, request.values)
+        if session.rules.rounds_integers or not any(map(is_large_integer, request.values)):
+            await self._writes.of(session).execute(PlanKind.INSERT, device, encode_plan(plan), self._deadline())
+        elif refused := await self._clients.insert_rows(blocks_of_plans([plan]), session):
+            raise refused[0]  # The row went as a block, because only a block can forbid the rounding of integers.
+        return self._row_written
+
+    async def insert_batch(
+        self, request: structs.TSBatchInsertionReq, session: Session
+    ) -> structs.TSExecuteBatchStatementResp:
+        """Write many rows of one device, given as columns. Only expired rows are refused alone."""
+        device, rows = self._writable(session, request), request.size
+        plan = tablet_plan(
+            Tablet(device, request.measurements, request.types, rows, request.timestamps, request.values)
+        )
+        paths.check_device(device)
+        codes = [int(StatusCode.SUCCESS_STATUS)] * rows
+        try:
+            if rows:
+                await self._writes.of(session).execute(
+                    PlanKind.BATCHINSERT, device, encode_plan(plan), self._deadline()
+                )
+        except RowsNotWritten as partly:
+            for error, positions in partly.refusals:
+                if error.code != StatusCode.OUT_OF_TTL_ERROR:
+                    raise error from partly  # A series has changed meanwhile, which refuses all rows.
+                for row in positions:
+                    codes[row] = int(error.code)
+            refused = status(StatusCode.INTERNAL_SERVER_ERROR, partly.message)
+            answer = structs.TSExecuteBatchStatementResp(status=refused, result=codes)
+            raise PartsRefused([error for error, _ in partly.refusals], answer) from partly
+        return structs.TSExecuteBatchStatementResp(status=self._done, result=codes)
+
+    async def insert_row_in_batch(
+        self, request: structs.TSInsertInBatchReq | RowBatch, session: Session
+    ) -> structs.TSExecuteInsertRowInBatchResp | EncodedResult:
+        """Write rows of any devices, with a status for each. Rows of the same device take effect in their order."""
+        rows = request.rows if isinstance(request, RowBatch) else rows_of_request(request)
+        refused = await self._clients.insert_rows(rows, session)
+        if refused:
+            raise PartsRefused(refused.values(), answer_to_rows(rows.count, refused))
+        return answer_to_rows(rows.count, refused)
+
+    async def insert_blocks(self, request: structs.InsertBlocksRequest, session: Session) -> structs.InsertBlocksAnswer:
+        """Extension: rows of many devices, as our client sends them."""
+        blocks: list[PlacedBlock] = []
+        count = 0
+        for data in request.blocks:
+            plan = decode_plan(data)
+            if not isinstance(plan, BlockPlan):
+                raise MalformedInput("what should be a block is another plan")
+            if plan.block.rules.passes_waiting_expiry:
+                raise MalformedInput("a block has the rules of continuous queries, which are not for clients")
+            begin, count = count, count + plan.block.rows
+            blocks.append(PlacedBlock(plan.block, np.arange(begin, count), data))
+        rows = RowBlocks(count, blocks, [])
+        refused = await self._clients.insert_rows(rows, session)
+        if refused:
+            first = status_of(refused[min(refused)])
+            raise PartsRefused(
+                refused.values(),
+                structs.InsertBlocksAnswer(status=first, refused=refused_rows(0, refused, names_kinds=True)),
+            )
+        return structs.InsertBlocksAnswer(status=self._done, refused=[])
+
+    def report_refusal(
+        self, session_id: int, causes: Sequence[str], forwarded: Mapping[str, str], code: int | None, session: Session
+    ) -> None:
+        """Extension: a gateway or a subscriber adds a request to SHOW REFUSED WRITES, and to the metrics."""
+        self._clients.report_refusal(session, causes, forwarded)
+        # Each code becomes a counter, so a caller must not invent codes.
+        known = next((each for each in StatusCode if each == code), StatusCode.EXECUTE_STATEMENT_ERROR)
+        self._node.context.metrics.refused("ClientExtension", "insertBlocks", known)
+
+    def may_maintain(self, session_id: int, session: Session) -> bool:
+        """Extension: the PostgreSQL port asks whether a user may see and stop the connections of others."""
+        return sees_all_queries(self._node, session)
+
+    async def report_job(self, session_id: int, sent: structs.JobStatus, session: Session) -> structs.TSStatus:
+        """Extension: a job enters or renews itself in the cluster's list."""
+        await record_report(self._node, session, job_status_of(sent))
+        return self._success
+
+    async def delete_data(self, request: structs.TSDeleteDataReq, session: Session) -> structs.TSStatus:
+        """Delete points up to a time, included. Patterns without a match are ignored if others have one."""
+        await self._statements.change(session).delete_up_to(stored(request.paths), request.timestamp)
+        return self._done
+
+    # -- statements --------------------------------------------------------------------------------------------------
+
+    async def execute_statement(
+        self, request: structs.TSExecuteStatementReq, session: Session
+    ) -> structs.TSExecuteStatementResp:
+        """Run any statement or admin command. One that parses but makes no sense is answered by 303."""
+        statement = self._statements.parsed(request.statement, session)
+        if statement.is_query:
+            return first_reply(*await self._query(statement, request, session))
+        return await self._change(statement, request.statement, session)
+
+    async def execute_query_statement(
+        self, request: structs.TSExecuteStatementReq, session: Session
+    ) -> structs.TSExecuteStatementResp:
+        return first_reply(*await self._query(self._parsed_query(request, session), request, session))
+
+    async def query(self, request: structs.TSExecuteStatementReq, session: Session) -> structs.QueryAnswer:
+        """Extension: as `executeQueryStatement`, but the query ends if the first page has all of its rows."""
+        query_id, answer, pages = await self._query(self._parsed_query(request, session), request, session)
+        has_logical_types = any(column.logical_type for column in answer.columns)
+        return structs.QueryAnswer(
+            answer=first_reply(query_id, answer, pages),
+            isAll=self._statements.queries.end_finished(session.id, query_id),
+            types=[column.type_name for column in answer.columns] if has_logical_types else None,
+        )
+
+    async def execute_update_statement(
+        self, request: structs.TSExecuteStatementReq, session: Session
+    ) -> structs.TSExecuteStatementResp:
+        statement = self._statements.parsed(request.statement, session, tree_code=StatusCode.SQL_PARSE_ERROR)
+        if statement.is_query:
+            raise WrongStatementKind("a query: executeQueryStatement takes this statement")
+        if statement.is_admin:
+            raise RequestError("admin commands go by executeStatement only", code=StatusCode.SQL_PARSE_ERROR)
+        return await self._change(statement, request.statement, session)
+
+    async def execute_batch_statement(
+        self, request: structs.TSExecuteBatchStatementReq, session: Session
+    ) -> structs.TSExecuteBatchStatementResp:
+        """Run all statements in order, even after an error. The message has the errors."""
+        outcomes, warnings = await self._statements.batch(request.statements, session)
+        failed = [(number, outcome) for number, outcome in enumerate(outcomes) if outcome is not None]
+        result = [BATCH_DONE if outcome is None else BATCH_FAILED for outcome in outcomes]
+        if not failed:
+            done = status(message=warning_text(warnings) or "Execute batch statements successfully")
+            return structs.TSExecuteBatchStatementResp(status=done, result=result)
+        lines = [f"{int(outcome.code)}: statement {number}: {outcome.message}" for number, outcome in failed]
+        refused = status(StatusCode.EXECUTE_STATEMENT_ERROR, "\n".join(lines))
+        raise PartsRefused(outcomes, structs.TSExecuteBatchStatementResp(status=refused, result=result))
+
+    def _parsed_query(self, request: structs.TSExecuteStatementReq, session: Session) -> sql.Statement:
+        statement = self._statements.parsed(request.statement, session, tree_code=StatusCode.SQL_PARSE_ERROR)
+        if not statement.is_query:
+            raise WrongStatementKind("not a query: executeUpdateStatement takes this statement")
+        return statement
+
+    async def _query(
+        self, statement: sql.Statement, request: structs.TSExecuteStatementReq, session: Session
+    ) -> tuple[int, Answer, Sequence[Rows]]:
+        return await self._statements.query(
+            statement, request.statement, session, request.statementId, request.fetchSize
+        )
+
+    async def _change(self, statement: sql.Statement, text: str, session: Session) -> structs.TSExecuteStatementResp:
+        """Run a statement that is not a query. Its id is set even if it fails (docs/internals/wire/client-2020.md)."""
+        change = await self._statements.change_for(statement, text, session)
+        query_id = None if statement.is_admin else change.id
+        try:
+            await change.carry_out(statement)
+        except RequestError as error:
+            answer = structs.TSExecuteStatementResp(
+                status=status_of(error), queryId=query_id if change.has_begun else None
+            )
+            raise PartsRefused([error], answer) from error
+        return structs.TSExecuteStatementResp(status=self._status_after(change), queryId=query_id)
+
+    # -- open queries ------------------------------------------------------------------------------------------------
+
+    async def fetch_results(self, request: structs.TSFetchResultsReq, session: Session) -> structs.TSFetchResultsResp:
+        """The next page of a query. An empty page ends the query."""
+        return next_reply(*await self._statements.next_page(session, request.queryId, request.fetchSize))
+
+    def close_operation(self, request: structs.TSCloseOperationReq, session: Session) -> structs.TSStatus:
+        """End all queries of a statement, or one query. Unknown ids are ignored."""
+        queries = self._statements.queries
+        if request.statementId is not None:
+            queries.end_statement(session.id, request.statementId)
+        elif request.queryId is not None:
+            queries.end_query(session.id, request.queryId, "the query was closed")
+        return status()
+
+    async def fetch_metadata(
+        self, request: structs.TSFetchMetadataReq, session: Session
+    ) -> structs.TSFetchMetadataResp:
+        metadata = MetadataQueries(
+            self._node, self._statements.new_context(session), Permissions(self._node, session).visible()
+        )
+        match request.type:
+            case "METADATA_IN_JSON":
+                return structs.TSFetchMetadataResp(status=status(), metadataInJson=await metadata.as_json())
+            case "COLUMN":
+                data_type = await metadata.data_type(request.columnPath)
+                return structs.TSFetchMetadataResp(status=status(), dataType=data_type.name)
+            case "ALL_COLUMNS":
+                found = await metadata.paths(request.columnPath)
+                return structs.TSFetchMetadataResp(status=status(), columnsList=found)
+        raise RequestError(f"no metadata of the type {request.type[:60]!r}", code=StatusCode.METADATA_ERROR)
+
+    # -- shared ------------------------------------------------------------------------------------------------------
+
+    def _permitted(self, session: Session, privilege: str, given: str) -> str:
+        """The stored form of a path; raises `NotPermitted` unless the user has a privilege there."""
+        path = paths.stored_path(given)
+        Permissions(self._node, session).require(privilege, [path])
+        return path
+
+    def _writable(self, session: Session, request: structs.TSInsertReq | structs.TSBatchInsertionReq) -> str:
+        """The stored form of the device; raises `NotPermitted` unless the user may write all measurements."""
+        device = paths.stored_path(request.deviceId)
+        Permissions(self._node, session).check_row(device, map(paths.stored_node, request.measurements))
+        return device
+
+
+def _path_keys(found: Sequence[PathKeys]) -> list[structs.PathKeys]:
+    return [structs.PathKeys(path=path, keys=keys) for path, keys in found]

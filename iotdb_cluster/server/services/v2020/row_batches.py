@@ -1,0 +1,112 @@
+"""Decodes `insertRowInBatch` directly to blocks. Unusual requests are left to the codec, which gives the same rows."""
+
+import struct
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import partial
+
+import numpy as np
+
+from iotdb_cluster.errors import MalformedInput, RequestError
+from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.protocol.wire.binary_readers import NotCanonical
+from iotdb_cluster.protocol.wire.codec import Codec, EncodedResult
+from iotdb_cluster.protocol.wire.idl import Kind
+from iotdb_cluster.protocol.wire.limits import Limits
+from iotdb_cluster.protocol.wire.walk import Budget
+from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_rows, check_lengths, layout_of_texts
+from iotdb_cluster.server.services.convert import status, status_of
+from iotdb_cluster.server.services.row_names import LIST_HEAD, RowNamesReader
+from iotdb_cluster.server.services.v2020.single_rows import encoded_status, read_row
+from iotdb_cluster.storage.columns.values import TIME
+
+_END = b"\0\0"
+_LENGTH_BYTES = 4
+
+
+@dataclass(frozen=True, slots=True)
+class RowBatch:
+    """The request of `insertRowInBatch`."""
+
+    sessionId: int
+    rows: RowBlocks
+
+
+def _read_rows(reader: RowNamesReader, data: bytes, at: int, budget: Budget) -> tuple[tuple[RowBatch], int]:
+    """The request at an offset, and the offset after it.
+
+    Raises one of `GAVE_UP` for an unusual one, also for texts that are empty, long or not ASCII.
+    """
+    head = reader.read(data, at, Kind.LIST)
+    begin, counts = head.end, head.names.counts
+    rows, values = len(counts), int(counts.sum())
+    times_at = len(data) - len(_END) - 8 * rows
+    end = times_at - LIST_HEAD.size
+    if end < begin or LIST_HEAD.unpack_from(data, end) != (Kind.LIST, 5, Kind.I64, rows) or data[-2:] != _END:
+        raise NotCanonical
+    texts = data[begin:end]
+    if not texts.isascii():
+        raise NotCanonical
+    content = np.frombuffer(texts, np.uint8)
+    # Each length below 256 begins with three zero bytes. If a text had such bytes, the checks below would fail.
+    zero = content == 0
+    lengths_at = np.flatnonzero(zero[:-3] & zero[1:-2] & zero[2:-1])
+    if len(lengths_at) != rows + values:
+        raise NotCanonical
+    is_list = np.zeros(rows + values, np.bool_)
+    is_list[np.cumsum(counts + 1) - counts - 1] = True
+    lengths = content[lengths_at + 3].astype(np.int64)
+    starts = lengths_at + _LENGTH_BYTES
+    # Check that each value begins where the one before it ends. The element type is before the length of a list.
+    behind = np.where(is_list, starts, starts + lengths)
+    following = np.append(lengths_at[1:] - is_list[1:], len(content))
+    lists = lengths_at[is_list]
+    is_sound = (
+        bool((behind == following).all())
+        and lengths_at[0] == 1
+        and bool((lengths[is_list] == counts).all())
+        and bool((content[lists - 1] == Kind.STRING).all())
+    )
+    if not is_sound:
+        raise NotCanonical
+    budget.spend(4 * rows + 2 * values)
+    is_text = ~is_list
+    times = np.frombuffer(data, ">i8", rows, times_at).astype(TIME)
+    layout = reader.layout(head, None, partial(layout_of_texts, head.names))
+    found = layout.filled(times, content, starts[is_text], lengths[is_text])
+    return (RowBatch(head.session_id, found),), len(data)
+
+
+def node_codec(limits: Limits) -> Codec:
+    """The codec of a node: it reads `insertRowInBatch` as `RowBatch`."""
+    codec = Codec(limits)
+    codec.try_reader_first("insertRowInBatch", partial(_read_rows, RowNamesReader(limits)))
+    codec.try_reader_first("insert", partial(read_row, limits.string_bytes))
+    return codec
+
+
+def rows_of_request(request: structs.TSInsertInBatchReq) -> RowBlocks:
+    """The rows of a request that was decoded to lists. If their lengths differ, all rows are refused."""
+    devices, times = request.deviceIds, request.timestamps
+    names, values = request.measurementsList, request.valuesList
+    try:
+        check_lengths(devices=devices, times=times, measurements=names, values=values)
+    except MalformedInput as refusal:
+        count = max(len(devices), len(times), len(names), len(values))
+        return RowBlocks(count, (), [(refusal, range(count))])
+    return blocks_of_rows(devices, times, names, values)
+
+
+_WRITTEN = encoded_status(status())
+_ANSWER = struct.pack(">BhBhq", Kind.STRUCT, 0, Kind.I64, 1, 0)
+
+
+def answer_to_rows(
+    count: int, refused: Mapping[int, RequestError]
+) -> structs.TSExecuteInsertRowInBatchResp | EncodedResult:
+    """The status of each row. If all were written, the same encoded status is repeated."""
+    if not refused:
+        return EncodedResult(_ANSWER + LIST_HEAD.pack(Kind.LIST, 2, Kind.STRUCT, count) + _WRITTEN * count + _END)
+    done = status()
+    statuses = [status_of(refused[row]) if row in refused else done for row in range(count)]
+    return structs.TSExecuteInsertRowInBatchResp(sessionId=0, statusList=statuses)

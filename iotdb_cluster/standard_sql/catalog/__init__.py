@@ -1,5 +1,0 @@
-"""`pg_catalog` and `information_schema` with their functions, as far as tools need them to find tables and columns."""
-
-from iotdb_cluster.standard_sql.catalog.catalog import Catalog
-
-__all__ = ["Catalog"]

@@ -1,0 +1,149 @@
+"""Converts columns between numpy and Arrow, buffer by buffer.
+
+pyarrow's own conversions load its compute functions, and pandas if it is installed. A node does not need these, and
+they cost half a second and tens of megabytes.
+"""
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.sparse import Cells
+from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, Values, object_array
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
+
+_OFFSET = np.dtype(np.int32)
+CELL_FIELDS = ("measurement", "value")
+SCALED_FIELDS = ("scaled", "plain")
+
+ARROW: dict[DataType, Any] = {
+    DataType.BOOLEAN: pa.bool_(),
+    DataType.INT32: pa.int32(),
+    DataType.INT64: pa.int64(),
+    DataType.FLOAT: pa.float32(),
+    DataType.DOUBLE: pa.float64(),
+    DataType.TEXT: pa.string(),
+}
+
+
+def time_type(precision: Precision) -> Any:
+    return pa.timestamp(precision.value, "UTC")
+
+
+class NotUtf8(ValueError):
+    """A TEXT column has a value that is not valid UTF-8."""
+
+
+def column_to_arrow(column: Column, data_type: DataType, *, binary: bool = False) -> Any:
+    """Convert a column. TEXT becomes a string array, or a binary one. Raise `NotUtf8` for an invalid string."""
+    validity = None if column.valid is None else _bits(column.valid)
+    if data_type is DataType.TEXT:
+        texts = column.values if column.valid is None else np.where(column.valid, column.values, b"")
+        return _text_array(texts, validity, binary=binary)
+    data = _bits(column.values) if data_type is DataType.BOOLEAN else _buffer(column.values)
+    return pa.Array.from_buffers(ARROW[data_type], len(column.values), [validity, data])
+
+
+def times_to_arrow(times: Times, precision: Precision) -> Any:
+    return pa.Array.from_buffers(time_type(precision), len(times), [None, _buffer(times)])
+
+
+def devices_to_arrow(names: Sequence[str], positions: Values) -> Any:
+    """A dictionary array with a device name for each position."""
+    texts = _text_array([name.encode() for name in names], None, binary=False)
+    indices = pa.Array.from_buffers(pa.int32(), len(positions), [None, _buffer(positions.astype(np.int32))])
+    return pa.DictionaryArray.from_arrays(indices, texts)
+
+
+def column_from_arrow(chunked: Any, data_type: DataType | None) -> Column:
+    """Convert a column that was read from a file. `data_type` is None for times."""
+    return _column(_whole(chunked), data_type)
+
+
+def scaled_type(data_type: DataType) -> Any:
+    """The type of a FLOAT or DOUBLE column with scaled integers. No tool takes a struct for a number."""
+    return pa.struct(zip(SCALED_FIELDS, (pa.int64(), ARROW[data_type]), strict=True))
+
+
+def scaled_to_arrow(scaled: Column, plain: Column, data_type: DataType) -> Any:
+    """Convert the two fields of a column of `scaled_type`."""
+    fields = [column_to_arrow(scaled, DataType.INT64), column_to_arrow(plain, data_type)]
+    return pa.StructArray.from_arrays(fields, SCALED_FIELDS)
+
+
+def field_from_arrow(chunked: Any, data_type: DataType) -> Column:
+    """Convert the one field that was read of a column of `scaled_type`. Raise `MalformedInput` for another type."""
+    kind = chunked.type
+    if not pa.types.is_struct(kind) or kind.field(0).type != ARROW[data_type]:
+        raise MalformedInput(f"a column of scaled decimals has the type {kind}")
+    return _column(_whole(chunked).field(0), data_type)
+
+
+def cells_to_arrow(cells: Cells, rows: int, data_type: DataType, *, binary: bool) -> Any:
+    """A list for each of so many rows, with the column number and the value of its cells. Raise `NotUtf8`."""
+    starts = column_to_arrow(Column(cells.rows.searchsorted(np.arange(rows + 1)).astype(_OFFSET)), DataType.INT32)
+    numbers = column_to_arrow(Column(cells.columns), DataType.INT32)
+    values = column_to_arrow(Column(cells.values), data_type, binary=binary)
+    return pa.ListArray.from_arrays(starts, pa.StructArray.from_arrays([numbers, values], CELL_FIELDS))
+
+
+def cells_from_arrow(chunked: Any, names: Sequence[str], data_type: DataType) -> Cells:
+    """The counterpart of `cells_to_arrow`. The column numbers are positions in `names`."""
+    lists = _whole(chunked)
+    rows = np.repeat(np.arange(len(lists)), np.diff(_column(lists.offsets, DataType.INT32).values))
+    numbers, values = map(lists.values.field, CELL_FIELDS)
+    return Cells(names, rows, _column(numbers, DataType.INT32).values, _column(values, data_type).values)
+
+
+def _whole(chunked: Any) -> Any:
+    return chunked.chunk(0) if chunked.num_chunks == 1 else pa.concat_arrays(chunked.chunks)
+
+
+def _column(array: Any, data_type: DataType | None) -> Column:
+    rows, offset = len(array), array.offset
+    buffers = array.buffers()
+    valid = None if array.null_count == 0 else _unpacked(buffers[0], rows, offset)
+    if data_type is DataType.TEXT:
+        return Column(_texts(buffers, rows, offset), valid)
+    if data_type is DataType.BOOLEAN:
+        return Column(_unpacked(buffers[1], rows, offset), valid)
+    dtype = TIME if data_type is None else NATIVE[data_type]
+    return Column(np.frombuffer(buffers[1], dtype, count=rows, offset=offset * dtype.itemsize), valid)
+
+
+def _text_array(values: Sequence[bytes] | Values, validity: Any, *, binary: bool) -> Any:
+    offsets = np.zeros(len(values) + 1, dtype=_OFFSET)
+    np.cumsum(np.fromiter(map(len, values), dtype=_OFFSET, count=len(values)), out=offsets[1:])
+    buffers = [validity, _buffer(offsets), pa.py_buffer(b"".join(values))]
+    array = pa.Array.from_buffers(pa.binary() if binary else pa.string(), len(values), buffers)
+    if not binary:
+        try:
+            array.validate(full=True)
+        except pa.ArrowInvalid as error:
+            raise NotUtf8 from error
+    return array
+
+
+def _texts(buffers: Sequence[Any], rows: int, offset: int) -> Values:
+    ends = np.frombuffer(buffers[1], _OFFSET, count=rows + 1, offset=offset * _OFFSET.itemsize).tolist()
+    data = memoryview(buffers[2]).tobytes() if buffers[2] is not None else b""
+    return object_array([data[start:end] for start, end in pairwise(ends)])
+
+
+def _buffer(values: Values) -> Any:
+    return pa.py_buffer(np.ascontiguousarray(values))
+
+
+def _bits(flags: Mask) -> Any:
+    return pa.py_buffer(np.packbits(flags, bitorder="little"))
+
+
+def _unpacked(buffer: Any, rows: int, offset: int) -> Mask:
+    packed = np.frombuffer(buffer, np.uint8)
+    return np.unpackbits(packed, count=offset + rows, bitorder="little")[offset:].view(np.bool_)

@@ -1,0 +1,155 @@
+"""Selects and merges the rows of blocks. Values stay bytes, so their columns need not have a type yet.
+
+No function has a Python loop over rows or devices.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import chain
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.blocks import (
+    ENDS,
+    Ends,
+    Positions,
+    counts_of,
+    packed,
+    present_of,
+    table_of,
+    text_buffers,
+)
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.texts import joined_parts
+from iotdb_cluster.types.block import Block, BlockColumn, NumberColumns, Packed
+from iotdb_cluster.types.schema import WIDTH_BYTES
+
+_TIME_BYTES = 8
+
+Selection = tuple[Block, Positions]
+"""A new block, and for each of its rows the position that it had before."""
+
+
+def chosen_rows(block: Block, rows: Positions) -> Block:
+    """Select rows of a block by their ascending positions."""
+    ends = np.searchsorted(rows, np.frombuffer(block.row_ends, ENDS)).astype(ENDS)
+    (places,) = counts_of(ends).nonzero()
+    return _source_of((block,)).block(_devices_at(block, places), ends[places], rows)
+
+
+def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Selection]:
+    """A block for each share. A share has the ascending positions of some devices."""
+    source, ends = _source_of((block,)), np.frombuffer(block.row_ends, ENDS)
+    for places in shares:
+        rows, own_ends = _rows_of_devices(ends, places)
+        yield source.block(_devices_at(block, places), own_ends, rows), rows
+
+
+def kind_of(block: Block) -> object:
+    """Blocks can be merged if this value is equal: they have the same columns and rules."""
+    return block.rules, block.heads
+
+
+def merged_blocks(blocks: Sequence[Block]) -> Selection:
+    """Merge blocks of one kind. The rows of a device keep the order of the blocks, so the last one still counts.
+
+    Positions count through all blocks.
+    """
+    names = list(chain.from_iterable([block.devices for block in blocks]))
+    order = sorted(range(len(names)), key=names.__getitem__)
+    counts = np.concatenate([counts_of(np.frombuffer(block.row_ends, ENDS)) for block in blocks])
+    rows, ends = _rows_of_devices(counts.cumsum(dtype=ENDS), np.fromiter(order, np.intp, len(order)))
+    # A device of several blocks comes several times in a row. The dictionary keeps its last end.
+    end_by_device = dict(zip(map(names.__getitem__, order), ends.tolist(), strict=True))
+    ends = np.fromiter(end_by_device.values(), ENDS, len(end_by_device))
+    return _source_of(blocks).block(tuple(end_by_device), ends, rows), rows
+
+
+def _devices_at(block: Block, places: Positions) -> tuple[str, ...]:
+    return tuple(map(block.devices.__getitem__, places.tolist()))
+
+
+def _rows_of_devices(ends: Ends, places: Positions) -> tuple[Positions, Ends]:
+    """The rows of the devices at some places, and where the rows of each end among them."""
+    has_one_row_each = len(ends) == ends[-1]
+    if has_one_row_each:
+        return places, np.arange(1, len(places) + 1, dtype=ENDS)
+    counts = counts_of(ends)[places].astype(np.int64)
+    return ranges(ends[places] - counts, counts), counts.cumsum(dtype=ENDS)
+
+
+def _source_of(blocks: Sequence[Block]) -> "_NumberSource | _RowSource":
+    numbers = [block.columns for block in blocks if type(block.columns) is NumberColumns]
+    return _NumberSource(blocks, numbers) if len(numbers) == len(blocks) else _RowSource(blocks)
+
+
+class _NumberSource:
+    """Like `_RowSource`, for blocks of `NumberColumns`."""
+
+    def __init__(self, blocks: Sequence[Block], columns: Sequence[NumberColumns]) -> None:
+        self._rules, self._heads = blocks[0].rules, columns[0].heads
+        self._times = np.frombuffer(b"".join([block.times for block in blocks]), np.int64)
+        tables = list(map(table_of, columns))
+        self._table = tables[0] if len(tables) == 1 else np.concatenate(tables, axis=1)
+
+    def block(self, devices: tuple[str, ...], ends: Ends, rows: Positions) -> Block:
+        columns = NumberColumns(self._heads, packed(self._table.take(rows, axis=1).reshape(-1)))
+        return Block(devices, packed(ends), packed(self._times[rows]), columns, self._rules)
+
+
+class _RowSource:
+    """The rows of some blocks of one kind, one block after the other.
+
+    Times and numbers of the same width share an array. numpy hands the interpreter lock to another thread in each
+    operation, so one operation for all columns costs much less than one for each.
+    """
+
+    def __init__(self, blocks: Sequence[Block]) -> None:
+        self._rules = blocks[0].rules
+        self._heights = [block.rows for block in blocks]
+        self._pieces: list[Sequence[BlockColumn]] = list(zip(*[block.columns for block in blocks], strict=True))
+        """For each column, its piece in each block."""
+        by_width: dict[int, list[Packed]] = {_TIME_BYTES: [block.times for block in blocks]}
+        for pieces in self._pieces:
+            if width := _width_of(pieces[0]):
+                by_width.setdefault(width, []).extend([piece.values for piece in pieces])
+        self._numbers: dict[int, NDArray[np.generic]] = {
+            width: np.frombuffer(b"".join(values), f"u{width}").reshape(-1, sum(self._heights))
+            for width, values in by_width.items()
+        }
+
+    def block(self, devices: tuple[str, ...], ends: Ends, rows: Positions) -> Block:
+        """A block of the rows at these positions, which belong to these devices."""
+        numbers = {width: map(packed, table.take(rows, axis=1)) for width, table in self._numbers.items()}
+        times = next(numbers[_TIME_BYTES])
+        columns: list[BlockColumn] = []
+        for pieces in self._pieces:
+            first = pieces[0]
+            width = _width_of(first)
+            values = next(numbers[width]) if width else self._texts(pieces, rows)
+            columns.append(BlockColumn(first.name, first.data_type, values, self._present(pieces, rows), first.props))
+        return Block(devices, packed(ends), times, tuple(columns), self._rules)
+
+    def _texts(self, pieces: Sequence[BlockColumn], rows: Positions) -> Packed:
+        if not len(rows):
+            return b""
+        buffers = [text_buffers(piece.values, height) for piece, height in zip(pieces, self._heights, strict=True)]
+        sizes = np.concatenate([counts_of(ends) for ends, _ in buffers], dtype=np.intp)
+        starts = sizes.cumsum() - sizes
+        content = np.frombuffer(b"".join([texts for _, texts in buffers]), np.uint8)
+        ends, texts = joined_parts(content, starts[rows], sizes[rows])
+        return ends.tobytes() + texts[: ends[-1]]
+
+    def _present(self, pieces: Sequence[BlockColumn], rows: Positions) -> Packed | None:
+        if not [piece for piece in pieces if piece.present is not None]:
+            return None
+        masks = []
+        for piece, height in zip(pieces, self._heights, strict=True):
+            present = present_of(piece, height)
+            masks.append(np.ones(height, np.bool_) if present is None else present)
+        return np.packbits(np.concatenate(masks)[rows], bitorder="little").tobytes()
+
+
+def _width_of(column: BlockColumn) -> int | None:
+    """The bytes of each value, or None for strings."""
+    return None if column.data_type is None else WIDTH_BYTES.get(column.data_type)

@@ -1,0 +1,90 @@
+"""Checksums of points. Two clusters compare them, so the result must never change.
+
+The checksum of some points is the sum of a 64-bit hash of each one's measurement, type, time and value. So it does
+not depend on their order, nor on the files and pages in which they lie.
+"""
+
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from hashlib import blake2b
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.values import DECIMALS, Values, native
+from iotdb_cluster.types.pipes import WHOLE_DEVICE, RangeDigest
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import DataType
+
+Hashes = NDArray[np.uint64]
+
+_MULTIPLIERS = (np.uint64(0xBF58476D1CE4E5B9), np.uint64(0x94D049BB133111EB))
+"""Those of the generator SplitMix64, whose last step makes each bit depend on all others."""
+
+
+def digests_of(rows: DeviceRows, *, by_series: bool) -> Iterator[RangeDigest]:
+    """A digest for each device, or for each series that has points. Each row must have a value, in ascending times."""
+    if not len(rows):
+        return
+    starts = rows.ends - rows.counts
+    mixed_times = _mixed(rows.times.astype(np.uint64))
+    totals = np.zeros(len(starts), np.int64), np.zeros(len(starts), np.uint64)
+    for key, column in rows.columns.items():
+        hashes = _hashes(mixed_times, key, column)
+        counts = rows.counts if column.valid is None else np.add.reduceat(column.valid, starts, dtype=np.int64)
+        sums = np.add.reduceat(hashes, starts)
+        if by_series:
+            has_value = True if column.valid is None else column.valid
+            firsts = np.minimum.reduceat(np.where(has_value, rows.times, GREATEST_TIME), starts)
+            lasts = np.maximum.reduceat(np.where(has_value, rows.times, LEAST_TIME), starts)
+            yield from _digests(rows.devices, key[0], (counts, sums, firsts, lasts))
+        else:
+            totals = totals[0] + counts, totals[1] + sums
+    if not by_series:
+        yield from _digests(rows.devices, WHOLE_DEVICE, (*totals, rows.times[starts], rows.times[rows.ends - 1]))
+
+
+def bits_of_values(values: Values, data_type: DataType) -> Hashes:
+    """Equal for equal values. NaN equals itself, and -0.0 differs from 0.0. A text is represented by a hash."""
+    if data_type is DataType.TEXT:
+        return np.frombuffer(b"".join([_digest(text or b"") for text in values.tolist()]), "<u8").astype(np.uint64)
+    values = native(values, data_type)
+    bits: Hashes = (values.view(f"u{values.itemsize}") if data_type in DECIMALS else values).astype(np.uint64)
+    return bits
+
+
+def _digests(devices: Sequence[str], name: str, numbers: Sequence[NDArray[np.integer]]) -> Iterator[RangeDigest]:
+    places = np.flatnonzero(numbers[0])
+    for place, *own in zip(places.tolist(), *(each[places].tolist() for each in numbers), strict=True):
+        yield RangeDigest(devices[place], name, *own)
+
+
+def _hashes(mixed_times: Hashes, key: ColumnKey, column: Column) -> Hashes:
+    """0 for a row without a value."""
+    hashes = bits_of_values(column.values, key[1])
+    hashes += mixed_times ^ _salt(key)
+    _mixed(hashes)
+    if column.valid is not None:
+        hashes *= column.valid
+    return hashes
+
+
+def _mixed(numbers: Hashes) -> Hashes:
+    """Changes the array in place."""
+    numbers ^= numbers >> np.uint64(30)
+    numbers *= _MULTIPLIERS[0]
+    numbers ^= numbers >> np.uint64(27)
+    numbers *= _MULTIPLIERS[1]
+    numbers ^= numbers >> np.uint64(31)
+    return numbers
+
+
+@lru_cache(16_384)
+def _salt(key: ColumnKey) -> np.uint64:
+    return np.uint64(int.from_bytes(_digest(bytes((key[1],)) + key[0].encode()), "little"))
+
+
+def _digest(data: bytes) -> bytes:
+    return blake2b(data, digest_size=8).digest()

@@ -1,0 +1,119 @@
+"""Points of one series, and columns of rows. When points are merged, the later value wins."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.values import TIME, Times, Value, Values, python_value
+
+Mask = NDArray[np.bool_]
+
+COLUMN_BYTES = 300
+_TEXT_BYTES = 90
+"""A `bytes` object without its content, and the list slots that refer to it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Points:
+    """The points of a series: strictly ascending times, and native values of the same length."""
+
+    times: Times
+    values: Values
+
+    def __len__(self) -> int:
+        return len(self.times)
+
+    def slice(self, low: int, high: int) -> "Points":
+        """Points `low` to `high`, without copying."""
+        return Points(self.times[low:high], self.values[low:high])
+
+    def where(self, keep: Mask) -> "Points":
+        return self if keep.all() else Points(self.times[keep], self.values[keep])
+
+    def between(self, first: int, last: int) -> "Points":
+        """The points with `first <= time <= last`, without copying. The bounds may exceed an i64."""
+        if first > last or not len(self) or first > self.times[-1]:
+            return self.slice(0, 0)
+        low = 0 if first <= self.times[0] else int(np.searchsorted(self.times, first, "left"))
+        high = len(self) if last >= self.times[-1] else int(np.searchsorted(self.times, last, "right"))
+        return self.slice(low, high)
+
+    def last(self) -> tuple[int, Value] | None:
+        return (int(self.times[-1]), python_value(self.values, -1)) if len(self) else None
+
+
+@dataclass(slots=True)
+class Column:
+    """One measurement of some rows. `valid` is true for rows with a value; None if all rows have one.
+
+    Never changed, but not declared frozen: each tablet makes many, and a frozen one takes more than twice as long.
+    """
+
+    values: Values
+    valid: Mask | None = None
+
+    @property
+    def size_bytes(self) -> int:
+        size = COLUMN_BYTES + self.values.nbytes + (0 if self.valid is None else len(self.valid))
+        if self.values.dtype.hasobject:
+            size += sum(map(len, self.values)) + _TEXT_BYTES * len(self.values)
+        return size
+
+    def present(self, times: Times) -> Points:
+        """The rows with a value, as points."""
+        return Points(times, self.values) if self.valid is None else Points(times[self.valid], self.values[self.valid])
+
+    def values_before(self, rows: NDArray[np.intp]) -> NDArray[np.intp]:
+        """How many values come before each of these rows."""
+        return rows if self.valid is None else self.valid.nonzero()[0].searchsorted(rows)
+
+    def slice(self, low: int, high: int) -> "Column":
+        """Rows `low` to `high`, without copying."""
+        return Column(self.values[low:high], None if self.valid is None else self.valid[low:high])
+
+    def where(self, keep: "Mask | NDArray[np.intp]") -> "Column":
+        """The rows for which `keep` is true, or the rows at these positions."""
+        return Column(self.values[keep], None if self.valid is None else self.valid[keep])
+
+
+def last_of_equal(times: Times) -> Mask:
+    """True for the last of each run of equal times. The times must be sorted."""
+    keep = np.ones(len(times), dtype=np.bool_)
+    np.not_equal(times[1:], times[:-1], out=keep[:-1])
+    return keep
+
+
+def merged_times(sources: Sequence[Times]) -> Times:
+    """All times of some ascending arrays, each once."""
+    # `np.unique` does not use that they ascend, and takes 70 times as long.
+    times = np.sort(np.concatenate(sources), kind="stable")
+    return times[last_of_equal(times)]
+
+
+def selection_of_latest(times: Times) -> NDArray[np.intp] | None:
+    """Positions that sort the times and keep the last of equal ones; None if the times are ascending already."""
+    if len(times) < 2 or (times[1:] > times[:-1]).all():
+        return None
+    order = np.argsort(times, kind="stable")
+    return order[last_of_equal(times[order])]
+
+
+def merged_points(sources: Sequence[Points]) -> Points:
+    """Merge the points of all sources. At equal times, the last source counts."""
+    filled = [source for source in sources if len(source)]
+    if len(filled) == 1:
+        return filled[0]
+    if not filled:
+        return sources[0] if sources else Points(np.empty(0, TIME), np.empty(0, TIME))
+    times = np.concatenate([source.times for source in filled])
+    values = np.concatenate([source.values for source in filled])
+    chosen = selection_of_latest(times)
+    return Points(times, values) if chosen is None else Points(times[chosen], values[chosen])
+
+
+def ranges(begins: NDArray[np.int64], counts: NDArray[np.int64]) -> NDArray[np.int64]:
+    """`counts` successive numbers from each of `begins` on."""
+    offsets: NDArray[np.int64] = (begins - counts.cumsum() + counts).repeat(counts)
+    return offsets + np.arange(len(offsets))

@@ -1,0 +1,31 @@
+"""Finds times that were sent in a coarser unit than they claim, such as milliseconds as nanoseconds.
+
+They fall into January 1970. If the cluster then cuts off their last digits, they overwrite each other beyond repair.
+"""
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.precision import Precision
+
+UNITS_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
+
+_FIRST_RECENT_NS = 1_009_843_200 * 10**9
+"""The start of 2002. Tests often write the second 1 in nanoseconds, and that number of seconds is in 2001."""
+_AHEAD_NS = 366 * 86_400 * 10**9
+
+
+def mistaken_units(times: Times, unit_ns: int, cluster: Precision, now_ns: int) -> dict[int, str]:
+    """The positions of the times that would be recent in a coarser unit than `unit_ns`, each with that unit.
+
+    It is empty if the cluster keeps all digits, because such times can still be corrected.
+    """
+    last_recent_ns = now_ns + _AHEAD_NS
+    if unit_ns >= UNITS_NS[cluster] or not len(times) or int(times.min()) * unit_ns * 1_000 > last_recent_ns:
+        return {}
+    units: dict[int, str] = {}
+    for name, coarser_ns in UNITS_NS.items():
+        if coarser_ns > unit_ns:
+            is_recent = (times >= _FIRST_RECENT_NS // coarser_ns) & (times <= last_recent_ns // coarser_ns)
+            units |= dict.fromkeys(np.flatnonzero(is_recent).tolist(), name)
+    return units

@@ -1,0 +1,125 @@
+"""Runs of values, such as the points of each window, and one partial aggregate for each run."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.values import Times, Values
+from iotdb_cluster.types.devices import LOW_BITS
+
+SKIPPED_POINTS = 4_096
+"""Runs are copied before they are reduced if this saves so many points, and three quarters of all."""
+
+PARTIALS = ("sum", "least", "greatest", "first", "last")
+"""The names of the partial aggregates, in the order in which data files have them."""
+
+Positions = NDArray[np.int64]
+
+
+class RunStatistics(NamedTuple):
+    """For each run with points: its position among all runs, count, first and last time, and partial aggregates."""
+
+    runs: Positions
+    counts: Positions
+    first: Times
+    last: Times
+    partials: Mapping[str, Values]
+
+
+def joined_runs(found: Sequence[RunStatistics]) -> RunStatistics:
+    """The runs of at least one `RunStatistics`, one after the other. All have the same partial aggregates."""
+    if len(found) == 1:
+        return found[0]
+    return RunStatistics(
+        np.concatenate([each.runs for each in found]),
+        np.concatenate([each.counts for each in found]),
+        np.concatenate([each.first for each in found]),
+        np.concatenate([each.last for each in found]),
+        {name: np.concatenate([each.partials[name] for each in found]) for name in found[0].partials},
+    )
+
+
+def equal_numbers(numbers: Positions) -> Iterator[tuple[int, Positions]]:
+    """Each different number, with the ascending positions at which it occurs."""
+    order = np.argsort(numbers, kind="stable")
+    different, begins = np.unique(numbers[order], return_index=True)
+    return zip(different.tolist(), np.split(order, begins[1:]), strict=False)
+
+
+class Runs:
+    """Where runs begin and end. All columns that are reduced must have the same length."""
+
+    __slots__ = ("_begins", "_bounds", "_copied", "_ends")
+
+    def __init__(self, begins: Positions, ends: Positions) -> None:
+        self._begins = begins
+        self._ends = ends
+        self._bounds: Positions | None = None
+        """The argument of `reduceat`: begins and ends in turn. So every second result is that of a gap."""
+        self._copied: Positions | None = None
+        """The positions of the values that are copied first, or None. `_bounds` then count in the copy."""
+
+    def statistics(self, times: Times, column: Column, names: Sequence[str]) -> RunStatistics:
+        """The points of a column in each run, with the named partial aggregates. No run may be empty."""
+        runs, filled, points = self, np.arange(len(self._begins)), column.present(times)
+        if len(points) < len(times):
+            begins, ends = column.values_before(np.array([self._begins, self._ends]))
+            (filled,) = (ends > begins).nonzero()
+            if not len(filled):
+                return RunStatistics(filled, filled, filled, filled, dict.fromkeys(names, points.values[:0]))
+            runs = Runs(begins[filled], ends[filled])
+        times, values = points.times, points.values
+        partials = {name: runs.reduced(name, values) for name in names}
+        return RunStatistics(filled, runs._ends - runs._begins, times[runs._begins], times[runs._ends - 1], partials)
+
+    def reduced(self, name: str, values: Values) -> Values:
+        """One partial aggregate for each run. NaN is the `greatest`, but the `least` only if there is no number."""
+        match name:
+            case "sum":
+                with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid sums
+                    return self._reduce(np.add, values, np.dtype(np.float64))
+            case "high sum":
+                return self._reduce(np.add, values.astype(np.int64, copy=False) >> LOW_BITS, np.dtype(np.int64))
+            case "low sum":
+                return self._reduce(np.add, values & np.int64((1 << LOW_BITS) - 1), np.dtype(np.int64))
+            case "least":
+                return self._reduce(np.logical_and if values.dtype == np.bool_ else np.fmin, values, values.dtype)
+            case "greatest":
+                return self._reduce(np.logical_or if values.dtype == np.bool_ else np.maximum, values, values.dtype)
+            case "greatest number":
+                return self._reduce(np.fmax, values, values.dtype)
+            case "first":
+                return values[self._begins]
+        return values[self._ends - 1]
+
+    def _reduce(self, operation: np.ufunc, values: Values, dtype: np.dtype[np.generic]) -> Values:
+        computed_as = dtype if operation is np.add else None
+        if len(self._begins) == 1:
+            reduced = np.empty(1, dtype)
+            reduced[0] = operation.reduce(values[self._begins[0] : self._ends[0]], dtype=computed_as)
+            return reduced
+        if self._bounds is None:
+            self._bounds = self._find_bounds(len(values))
+        if self._copied is not None:
+            values = values[self._copied]
+        elif self._ends[-2] == len(values):
+            # Runs that overlap may end together, and only the last bound can be left out.
+            values = np.append(values, values[-1:])
+        return np.asarray(operation.reduceat(values, self._bounds, dtype=computed_as)[::2], dtype)
+
+    def _find_bounds(self, length: int) -> Positions:
+        """numpy reduces the gaps, too. They are most of a row group if a query asks for one hour of a day."""
+        begins, ends = self._begins, self._ends
+        if length > SKIPPED_POINTS:
+            counts = ends - begins
+            if length - int(counts.sum()) > max(SKIPPED_POINTS, length * 3 // 4):
+                # One more value, because an empty run may begin at the end.
+                self._copied = np.append(ranges(begins, counts), 0)
+                length, ends = len(self._copied), counts.cumsum()
+                begins = ends - counts
+        bounds = np.empty(2 * len(begins), np.int64)
+        bounds[::2], bounds[1::2] = begins, ends
+        return bounds[:-1] if bounds[-1] == length != ends[-2] else bounds

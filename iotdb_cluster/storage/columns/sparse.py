@@ -1,0 +1,177 @@
+"""Columns in which most rows have no value. Only the values are kept, so memory and time follow from the points."""
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import Column, Mask, Points, selection_of_latest
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import Times, Values, blank, native
+from iotdb_cluster.types.schema import DataType
+
+COLUMNS_MAX = 256
+"""Devices share a file up to so many columns. Each row group of a wider one is short, and pays for each column."""
+CELLS_PER_POINT, WIDE_CELLS_PER_POINT = 32, 4
+"""With more cells for each point, rows are sparse. The second number is for more than `COLUMNS_MAX` columns."""
+
+_CELL_BYTES = 32
+"""The row and the column of a value, and its share of their index."""
+
+
+def is_sparse(points: int, rows: int, columns: int) -> bool:
+    """True if a cell for each row and column would cost too much."""
+    return rows * columns > points * (CELLS_PER_POINT if columns <= COLUMNS_MAX else WIDE_CELLS_PER_POINT)
+
+
+@dataclass(frozen=True)
+class Cells:
+    """Values of one type, each with its row and the position of its measurement in `names`."""
+
+    names: Sequence[str]
+    rows: Positions
+    columns: NDArray[np.int32]
+    values: Values
+
+    def where(self, keep: Mask | Positions | slice) -> "Cells":
+        return Cells(self.names, self.rows[keep], self.columns[keep], self.values[keep])
+
+    def moved(self, targets: Positions) -> "Cells":
+        """The values of row i in row `targets[i]`. Those with a negative target are left out."""
+        rows = targets[self.rows]
+        return replace(self, rows=rows).where(rows >= 0)
+
+    @property
+    def used(self) -> list[int]:
+        """The positions of the names that have a value."""
+        used: list[int] = np.flatnonzero(np.bincount(self.columns)).tolist()
+        return used
+
+    def columns_in(self, places: Mapping[str, int]) -> NDArray[np.int32]:
+        """For each value, the number that `places` has for its measurement."""
+        table, used = np.zeros(len(self.names), np.int32), self.used
+        table[used] = [places[self.names[at]] for at in used]
+        return table[self.columns]
+
+    def positions_of(self, name: str) -> Positions:
+        """Where the values of a measurement are. `names` must be sorted."""
+        order, ends = self._by_column
+        at = bisect_left(self.names, name)
+        return order[ends[at] : ends[at + 1]] if at < len(self.names) and self.names[at] == name else order[:0]
+
+    @cached_property
+    def _by_column(self) -> tuple[Positions, Positions]:
+        # numpy sorts 16-bit numbers fastest.
+        order = np.argsort(self.columns.astype(np.min_scalar_type(len(self.names))), kind="stable")
+        return order, np.append(0, np.bincount(self.columns, minlength=len(self.names)).cumsum())
+
+
+class SparseColumn(Column):
+    """A column that makes its cells for all rows only when `values` or `valid` are used."""
+
+    def __init__(self, count: int, data_type: DataType, rows: Positions, own: Values) -> None:
+        self._count, self._data_type, self._rows, self._own = count, data_type, rows, own
+
+    @property
+    def values(self) -> Values:  # type: ignore[override]
+        values = blank(self._count, self._data_type)
+        values[self._rows] = self._own
+        return values
+
+    @property
+    def valid(self) -> Mask:  # type: ignore[override]
+        valid = np.zeros(self._count, np.bool_)
+        valid[self._rows] = True
+        return valid
+
+    def present(self, times: Times) -> Points:
+        return Points(times[self._rows], self._own)
+
+    def values_before(self, rows: Positions) -> Positions:
+        return self._rows.searchsorted(rows)
+
+    def slice(self, low: int, high: int) -> Column:
+        begin, end = self._rows.searchsorted((low, high)).tolist()
+        return SparseColumn(high - low, self._data_type, self._rows[begin:end] - low, self._own[begin:end])
+
+
+class SparseColumns(Mapping[tuple[str, DataType], Column]):
+    """The columns of `count` rows that have a value. The cells of each type are sorted by row, and so are its names."""
+
+    def __init__(self, count: int, cells: Mapping[DataType, Cells]) -> None:
+        self.count, self.cells = count, cells
+        self.points = sum([len(each.rows) for each in cells.values()])
+
+    @classmethod
+    def of(cls, count: int, parts: Iterable[tuple[DataType, Cells]]) -> "SparseColumns":
+        """Join cells in any order. Of several values for one row and measurement, the last one counts."""
+        by_type: dict[DataType, list[Cells]] = {}
+        for data_type, cells in parts:
+            by_type.setdefault(data_type, []).append(cells)
+        return cls(count, {data_type: _joined(own) for data_type, own in by_type.items()})
+
+    @property
+    def size_bytes(self) -> int:
+        return _CELL_BYTES * self.points + sum([Column(each.values).size_bytes for each in self.cells.values()])
+
+    def __getitem__(self, key: tuple[str, DataType]) -> Column:
+        if key[1] not in self.cells or not len(self.cells[key[1]].positions_of(key[0])):
+            raise KeyError(key)
+        return self.column(*key)
+
+    def column(self, name: str, data_type: DataType) -> Column:
+        """A column of one of the types in `cells`. It may have no value."""
+        cells = self.cells[data_type]
+        at = cells.positions_of(name)
+        return SparseColumn(self.count, data_type, cells.rows[at], cells.values[at])
+
+    def __iter__(self) -> Iterator[tuple[str, DataType]]:
+        return ((cells.names[at], data_type) for data_type, cells in self.cells.items() for at in cells.used)
+
+    def __len__(self) -> int:
+        return sum([len(cells.used) for cells in self.cells.values()])
+
+    def where(self, keep: Mask) -> "SparseColumns":
+        targets = np.where(keep, keep.cumsum() - 1, -1)
+        return SparseColumns(int(keep.sum()), {of: cells.moved(targets) for of, cells in self.cells.items()})
+
+    def slice(self, low: int, high: int) -> "SparseColumns":
+        found = {of: cells.where(slice(*cells.rows.searchsorted((low, high)))) for of, cells in self.cells.items()}
+        return SparseColumns(high - low, {of: replace(cells, rows=cells.rows - low) for of, cells in found.items()})
+
+    def without(self, gone: Sequence[tuple[str | None, int, Mask]]) -> "SparseColumns":
+        """Remove values: of a measurement, or of all for None, in the rows that a mask marks from some row on."""
+        left: dict[DataType, Cells] = {}
+        for data_type, cells in self.cells.items():
+            keep = np.ones(len(cells.rows), np.bool_)
+            for name, low, is_gone in gone:
+                at = np.arange(*cells.rows.searchsorted((low, low + len(is_gone))))
+                at = at if name is None else np.intersect1d(at, cells.positions_of(name), assume_unique=True)
+                keep[at[is_gone[cells.rows[at] - low]]] = False
+            left[data_type] = cells.where(keep)
+        return SparseColumns(self.count, left)
+
+
+def cells_of(columns: Mapping[tuple[str, DataType], Column], count: int) -> Iterator[tuple[DataType, Cells]]:
+    """The values in the columns of `count` rows by type, sorted by row."""
+    if isinstance(columns, SparseColumns):
+        yield from columns.cells.items()
+        return
+    everywhere = np.ones(count, np.bool_)
+    for data_type in sorted({data_type for _, data_type in columns}):
+        own = {name: column for (name, of), column in columns.items() if of is data_type}
+        rows, at = np.array([everywhere if each.valid is None else each.valid for each in own.values()]).T.nonzero()
+        values = np.array([native(each.values, data_type) for each in own.values()])[at, rows]
+        yield data_type, Cells(list(own), rows, at.astype(np.int32), values)
+
+
+def _joined(parts: Sequence[Cells]) -> Cells:
+    names = sorted({part.names[at] for part in parts for at in part.used})
+    places = {name: at for at, name in enumerate(names)}
+    rows, values = np.concatenate([part.rows for part in parts]), np.concatenate([part.values for part in parts])
+    cells = Cells(names, rows, np.concatenate([part.columns_in(places) for part in parts]), values)
+    latest = selection_of_latest(cells.rows * len(names) + cells.columns)
+    return cells if latest is None else cells.where(latest)

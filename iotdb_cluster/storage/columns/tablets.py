@@ -1,0 +1,109 @@
+"""Reads tablets: rows of one device, by column. On the wire they are big-endian, and each text follows its length."""
+
+import struct
+from collections.abc import Sequence
+from itertools import repeat
+from typing import NamedTuple, cast
+
+import numpy as np
+
+from iotdb_cluster.errors import MalformedInput, ValueRefused
+from iotdb_cluster.storage.columns.blocks import packed_texts
+from iotdb_cluster.storage.columns.values import unpacked_column
+from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, ColumnHead, NumberColumns, Packed
+from iotdb_cluster.types.plans import InsertPlan, TabletPlan
+from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
+
+_LENGTH = struct.Struct(">i")
+_NUMBERS = {data_type: np.dtype(f"u{width}") for data_type, width in WIDTH_BYTES.items()}
+
+
+class Tablet(NamedTuple):
+    """A tablet as a client of either interface sends it. `types` are the numbers of types."""
+
+    device: str
+    measurements: Sequence[str]
+    types: Sequence[int]
+    rows: int
+    times: bytes
+    values: bytes
+
+    def check_counts(self) -> None:
+        if self.rows < 0 or len(self.times) != 8 * self.rows:
+            raise MalformedInput(f"{self.device}: {len(self.times)} bytes of times for {self.rows} rows")
+        if len(self.types) != len(self.measurements):
+            raise MalformedInput(f"{self.device}: {len(self.measurements)} measurements and {len(self.types)} types")
+
+
+def split_columns(
+    data: bytes, at: int, names: Sequence[str | None], data_types: Sequence[DataType], rows: int
+) -> tuple[tuple[Packed, ...], int]:
+    """Views of the columns that begin at an offset, and the offset after them. Raises `MalformedInput`."""
+    view, columns = memoryview(data), list[Packed]()
+    for name, data_type in zip(names, data_types, strict=True):
+        width = WIDTH_BYTES.get(data_type)
+        end = _end_of_texts(data, at, rows) if width is None else at + width * rows
+        if end > len(data):
+            raise MalformedInput(
+                f"column {name} has {len(data) - at} bytes, too few for {rows} {data_type.name} values"
+            )
+        columns.append(view[at:end])
+        at = end
+    return tuple(columns), at
+
+
+def _end_of_texts(data: bytes, at: int, count: int) -> int:
+    for _ in range(count):
+        if at + _LENGTH.size > len(data):
+            return at + _LENGTH.size
+        (length,) = _LENGTH.unpack_from(data, at)
+        if length < 0:
+            raise MalformedInput(f"a text of {length} bytes")
+        at += _LENGTH.size + length
+    return at
+
+
+def block_values(column: Packed, data_type: DataType, rows: int) -> Packed:
+    """The values of a tablet's column as a block has them."""
+    if data_type is DataType.TEXT:
+        return packed_texts(unpacked_column(column, data_type, rows, "texts").tolist())
+    numbers = bytearray(column)
+    # `astype` would hand the interpreter lock to another thread.
+    np.frombuffer(numbers, _NUMBERS[data_type]).byteswap(inplace=True)
+    return memoryview(numbers)
+
+
+def number_block(
+    device: str, heads: tuple[ColumnHead, ...], times: Packed, columns: Sequence[Packed], rules: WriteRules
+) -> Block:
+    """Convert a tablet whose columns all hold `WIDE_NUMBERS` without gaps. All its bytes are swapped at once."""
+    numbers = bytearray().join((times, *columns))
+    np.frombuffer(numbers, np.uint64).byteswap(inplace=True)
+    view, rows = memoryview(numbers), len(times) // 8
+    values = NumberColumns(heads, view[len(times) :])
+    return Block((device,), rows.to_bytes(4, "little"), view[: len(times)], values, rules)
+
+
+def names_of(plan: InsertPlan | TabletPlan) -> tuple[str, tuple[str, ...]]:
+    """The device and measurements of a plan of 2020, in which any name may be null. Raises `ValueRefused`."""
+    if not plan.device:
+        raise ValueRefused("the insert has no device")
+    if not plan.measurements or None in plan.measurements:
+        raise ValueRefused(f"{plan.device}: the insert has no measurements, or one without a name")
+    return plan.device, cast(tuple[str, ...], plan.measurements)
+
+
+def block_of_tablet(plan: TabletPlan) -> Block:
+    """Convert a tablet of 2020. If a measurement comes twice, its last column counts. Raises `ValueRefused`."""
+    (device, names), rows = names_of(plan), plan.rows
+    if WIDE_NUMBERS.issuperset(plan.data_types) and len(set(names)) == len(names):
+        heads = tuple(zip(names, plan.data_types, repeat(())))
+        return number_block(device, heads, plan.times, plan.columns, V2020_WRITES)
+    columns: dict[str, BlockColumn] = {}
+    for name, data_type, column in zip(names, plan.data_types, plan.columns, strict=True):
+        if name in columns and columns[name].data_type is not data_type:
+            raise ValueRefused(f"{device}: the tablet has values of two types for {name}")
+        columns[name] = BlockColumn(name, data_type, block_values(column, data_type, rows))
+    times = block_values(plan.times, DataType.INT64, rows)
+    return Block((device,), rows.to_bytes(4, "little"), times, tuple(columns.values()))

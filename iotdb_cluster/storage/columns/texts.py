@@ -1,0 +1,135 @@
+"""Converts the strings that clients of IoTDB 0.10 send to values.
+
+Arrow converts decimal numbers ten times faster than a loop. Some other texts are numbers only for Arrow, such as `0x10`
+and `nan(1)`, or only for us. So columns with texts that are not decimal numbers are converted text by text.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.storage.columns.arrow_arrays import ARROW, column_from_arrow
+from iotdb_cluster.storage.columns.blocks import ENDS, Ends, Positions, present_of, text_buffers
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.values import CONVERTERS, array_of, refused
+from iotdb_cluster.types.block import BlockColumn, Packed
+from iotdb_cluster.types.schema import DataType
+
+try:
+    # The public module has the same names. But it builds hundreds of functions when it loads, which slows each start.
+    from pyarrow._compute import CastOptions, TakeOptions, call_function
+except ImportError:
+    from pyarrow.compute import CastOptions, TakeOptions, call_function
+
+_INTEGER_CHARACTERS = b"0123456789-"
+_DECIMAL_CHARACTERS = b"0123456789+-.eE"
+_ODD_LETTERS = {DataType.INT32: b"xX", DataType.INT64: b"xX", DataType.FLOAT: b"nN", DataType.DOUBLE: b"nN"}
+"""One of them is in each text that is a number for Arrow, but not a decimal one."""
+_OPTIONS = {data_type: CastOptions(target_type=ARROW[data_type]) for data_type in _ODD_LETTERS}
+_SMALL_BYTES = 20_000
+"""Arrow copies texts faster than numpy, but a call takes 0.05 ms."""
+_UNCHECKED = TakeOptions(boundscheck=False)
+
+
+class Texts:
+    """The texts of a column that has no type yet."""
+
+    def __init__(self, column: BlockColumn, rows: int) -> None:
+        self.name = column.name
+        self.present = present_of(column, rows)
+        self.ends, data = text_buffers(column.values, rows)
+        self.data = data.tobytes()
+
+    def at(self, row: int) -> str:
+        """One text. Bytes that are not valid UTF-8 become lone surrogates, which only TEXT accepts."""
+        start = int(self.ends[row - 1]) if row else 0
+        return self.data[start : int(self.ends[row])].decode("utf-8", "surrogateescape")
+
+    def are_alike(self) -> bool:
+        """True if all texts are whole numbers, or all are decimal ones. False also if only a loop can tell."""
+        if self.present is not None or self.data.translate(None, _DECIMAL_CHARACTERS):
+            return False
+        is_whole = not self.data.translate(None, _INTEGER_CHARACTERS)
+        # A number has at most one point, so each of these has one.
+        if not is_whole and self.data.count(b".") != len(self.ends):
+            return False
+        return numbers_of([self], DataType.INT64 if is_whole else DataType.DOUBLE) is not None
+
+    def converted(self, data_type: DataType, wanted: Mask | None = None) -> tuple[Column, Mapping[int, ValueRefused]]:
+        """Convert the texts to one type. Also return the errors by row. `wanted` restricts both to some rows."""
+        numbers = numbers_of([self], data_type, wanted)
+        if numbers is not None:
+            return numbers[0], {}
+        present = self.present_in(wanted)
+        convert = CONVERTERS[data_type]
+        values: list[Any] = [b"" if data_type is DataType.TEXT else 0] * len(self.ends)
+        errors: dict[int, ValueRefused] = {}
+        rows = range(len(values)) if present is None else np.flatnonzero(present).tolist()
+        for row in rows:
+            text = self.at(row)
+            try:
+                values[row] = convert(text)
+            except ValueError:
+                errors[row] = refused(text, data_type, self.name)
+        if errors:
+            present = np.ones(len(values), np.bool_) if present is None else present.copy()
+            present[list(errors)] = False
+        return Column(array_of(values, data_type), present), errors
+
+    def present_in(self, wanted: Mask | None) -> Mask | None:
+        """True for each wanted row with a text. None stands for all rows."""
+        if wanted is None:
+            return self.present
+        return wanted if self.present is None else wanted & self.present
+
+
+def numbers_of(columns: Sequence[Texts], data_type: DataType, wanted: Mask | None = None) -> Sequence[Column] | None:
+    """Convert the texts of some columns to numbers of one type. `wanted` restricts this to some rows.
+
+    None if Arrow cannot do it for all of them. One call for ten columns takes half the time of ten calls.
+    """
+    if data_type not in _ODD_LETTERS:
+        return None
+    data = b"".join([each.data for each in columns])
+    if any(letter in data for letter in _ODD_LETTERS[data_type]):
+        return None
+    rows = len(columns[0].ends)
+    masks = [each.present_in(wanted) for each in columns]
+    validity = None
+    if any(mask is not None for mask in masks):
+        flags = np.concatenate([np.ones(rows, np.bool_) if mask is None else mask for mask in masks])
+        validity = pa.py_buffer(np.packbits(flags, bitorder="little"))
+    offsets = [np.zeros(1, ENDS)]
+    start = 0
+    for each in columns:
+        offsets.append(each.ends + start)
+        start += len(each.data)
+    buffers = [validity, pa.py_buffer(np.concatenate(offsets)), pa.py_buffer(data)]
+    texts = pa.Array.from_buffers(pa.string(), len(columns) * rows, buffers)
+    try:
+        numbers = call_function("cast", [texts], _OPTIONS[data_type])
+    except pa.ArrowInvalid:
+        return None
+    values = column_from_arrow(pa.chunked_array([numbers]), data_type).values
+    return [Column(own, mask) for own, mask in zip(values.reshape(len(columns), rows), masks, strict=True)]
+
+
+def joined_parts(data: NDArray[np.uint8], starts: Positions, sizes: Positions) -> tuple[Ends, Packed]:
+    """Copy parts of `data` one after the other. Also return the end of each part in the copy."""
+    ends = np.cumsum(sizes, dtype=ENDS)
+    if ends[-1] < _SMALL_BYTES:
+        # For each byte of the copy, its position in `data`.
+        return ends, data[np.arange(ends[-1]) + np.repeat(starts - (ends - sizes), sizes)].data
+    # In an array of Arrow, each element begins where the one before ends. So the array has the parts and the gaps
+    # between them in turn, and every second element is taken.
+    offsets = np.zeros(2 * len(starts) + 2, ENDS)
+    offsets[1:-1:2] = starts
+    offsets[2:-1:2] = starts + sizes
+    offsets[-1] = len(data)
+    parts = pa.Array.from_buffers(pa.binary(), len(offsets) - 1, [None, pa.py_buffer(offsets), pa.py_buffer(data)])
+    wanted = pa.Array.from_buffers(pa.int64(), len(starts), [None, pa.py_buffer(np.arange(1, len(offsets) - 1, 2))])
+    return ends, memoryview(call_function("array_take", [parts, wanted], _UNCHECKED).buffers()[2])

@@ -1,0 +1,105 @@
+"""Reads what is left of a damaged log, for a rescue. A node never runs on it, because it may lack votes and entries."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from iotdb_cluster.errors import Corruption, MalformedInput
+from iotdb_cluster.storage.logstore.journal_reader import segment_sequences
+from iotdb_cluster.storage.logstore.newest_segment import noted_newest
+from iotdb_cluster.storage.logstore.records import EntriesRecord, Record, decode_records
+from iotdb_cluster.storage.logstore.replay import Replay
+from iotdb_cluster.storage.logstore.segment import SEGMENT_HEADER_BYTES, intact_batches, segment_name
+from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.entries import Entry
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, GroupId
+
+_PAGE_BYTES = 4096
+
+
+@dataclass(frozen=True, slots=True)
+class LogRemains:
+    """The log of one group. It had dropped at least the entries up to `snapshot`. `entries` ascend, with gaps."""
+
+    snapshot: EntryId = BEFORE_FIRST
+    entries: Sequence[Entry] = ()
+    may_lack_end: bool = True
+
+    @property
+    def last(self) -> EntryId:
+        return max([self.snapshot, *(entry.id for entry in self.entries)])
+
+    def after(self, covered: EntryId) -> list[Entry]:
+        """The entries that follow another. One whose term falls was replaced by a record that is lost."""
+        following: list[Entry] = []
+        for entry in self.entries:
+            if entry.index > covered.index and entry.term >= (following[-1] if following else covered).term:
+                following.append(entry)
+        return following
+
+    def lost_after(self, covered: EntryId) -> int:
+        """How many entries are known to be missing after another."""
+        return max(0, self.last.index - covered.index - len(self.after(covered)))
+
+
+def read_remains(disk: Disk, directory: str, damage: Corruption) -> dict[GroupId, LogRemains]:
+    """Replay every batch that has its checksum. `damage` is the reason why the log cannot be read as a whole."""
+    replay = Replay()
+    sequences = segment_sequences(disk, directory)
+    # Any damage may have taken the last entries of a group, unless the group has appended others afterwards.
+    continued: set[GroupId] = set()
+    for sequence in sequences:
+        path = f"{directory}/{segment_name(sequence)}"
+        if sequence - 1 not in sequences:
+            continued.clear()
+        for records in _batches(_readable_bytes(disk, path), sequence):
+            if records is not None and _is_replayed(replay, records, sequence):
+                continued.update(record.group for record in records if isinstance(record, EntriesRecord))
+            else:
+                continued.clear()
+        if path == damage.path and sequence != sequences[-1]:
+            # It may have been cut between two batches.
+            continued.clear()
+    if damage.path == directory or noted_newest(disk, directory) > max(sequences, default=0):
+        continued.clear()
+    return {
+        group: LogRemains(base.snapshot, entries, may_lack_end=group not in continued)
+        for group, (base, entries) in replay.unfinished().items()
+        if base.present
+    }
+
+
+def _batches(data: bytes, sequence: int) -> Iterator[list[Record] | None]:
+    """The records of each intact batch, and None for each damaged part."""
+    end = SEGMENT_HEADER_BYTES
+    for batch in intact_batches(data, sequence):
+        if batch.position != end:
+            yield None
+        try:
+            yield list(decode_records(data, batch.start, batch.end))
+        except MalformedInput:
+            yield None
+        end = batch.end
+    if end != len(data):
+        yield None
+
+
+def _is_replayed(replay: Replay, records: Sequence[Record], sequence: int) -> bool:
+    """False if the records contradict older ones, which a lost record had replaced."""
+    try:
+        replay.apply(iter(records), sequence)
+    except MalformedInput:
+        return False
+    return True
+
+
+def _readable_bytes(disk: Disk, path: str) -> bytes:
+    """The content of a file, with zeros in place of bad sectors."""
+
+    def page(offset: int) -> bytes:
+        try:
+            return read_stored(disk, path, offset, _PAGE_BYTES)
+        except Corruption:
+            return bytes(_PAGE_BYTES)
+
+    return b"".join(map(page, range(0, disk.size(path), _PAGE_BYTES)))

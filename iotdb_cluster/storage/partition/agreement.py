@@ -1,0 +1,46 @@
+"""Compares the slots of a data group with the meta log (docs/internals/moves.md, "Groups that have gone back")."""
+
+from dataclasses import dataclass
+
+from iotdb_cluster.storage.partition.moves import GroupSlots, MoveBook
+from iotdb_cluster.storage.partition.slots import SlotMap
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types.identity import GroupId, Slot
+
+
+@dataclass(frozen=True, slots=True)
+class Disagreement:
+    missing: frozenset[Slot]
+    """The group owns these slots, but cannot serve them, and no move will change that."""
+
+
+def disagreement(group: GroupId, slots: GroupSlots, table: PartitionTable, book: MoveBook) -> Disagreement | None:
+    """None if a group and the meta log can be from the same moment. Otherwise, one is behind or has lost entries.
+
+    The owner of a slot always holds it. Outside of a move, the owner also serves it, and no other group holds it.
+    """
+    moving = {slot for record in book.records for slot in record.move.slots}
+    shared = _shared_slot_count(slots.slot_map, table.slot_map)
+    has_other_buckets = shared < slots.slot_map.slot_count
+    missing, has_surplus = set(), False
+    for slot, owner in enumerate(table.owners):
+        state, is_owner = slots.state_of(slot), GroupId(owner) == group
+        if slot >= shared:
+            # Either the group has not adopted this database yet, or it has given its numbers to another one.
+            if is_owner and has_other_buckets:
+                missing.add(slot)
+        elif is_owner and not (state.is_held if slot in moving else state.is_serving):
+            missing.add(slot)
+        elif not is_owner and state.is_held and slot not in moving:
+            has_surplus = True
+    return Disagreement(frozenset(missing)) if missing or has_surplus or has_other_buckets else None
+
+
+def _shared_slot_count(one: SlotMap, other: SlotMap) -> int:
+    """The number of slots that mean the same in both maps."""
+    count = 0
+    for mine, theirs in zip(one.spread, other.spread, strict=False):
+        if mine != theirs:
+            break
+        count += 1
+    return SlotMap(one.spread[:count]).slot_count

@@ -1,0 +1,354 @@
+"""Moves of slots from one group to another, as pure values.
+
+The meta log holds the plan and the decision of each move (`MoveBook`), the groups' logs hold its steps (`GroupSlots`).
+Late and repeated entries have no effect. A leader derives its next entry from the applied state of both logs
+(`due_steps`, `due_reports`).
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from functools import cached_property
+from operator import attrgetter
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.partition.slots import SlotMap
+from iotdb_cluster.types.identity import GroupId, NodeId, Slot
+
+
+class MoveStep(Enum):
+    """A step in a group's own log."""
+
+    FENCE = "fence"
+    INSTALL = "install"
+    UNFENCE = "unfence"
+    RELEASE = "release"
+    OPEN = "open"
+    DISCARD = "discard"
+
+
+class Decision(Enum):
+    """How a move ends. The first one in the log stands."""
+
+    FLIPPED = "flipped"
+    ABORTED = "aborted"
+
+
+class Role(Enum):
+    SOURCE = "source"
+    TARGET = "target"
+
+
+NEXT_STEP: dict[tuple[Role, Decision | None], MoveStep] = {
+    (Role.SOURCE, None): MoveStep.FENCE,
+    (Role.TARGET, None): MoveStep.INSTALL,
+    (Role.SOURCE, Decision.FLIPPED): MoveStep.RELEASE,
+    (Role.TARGET, Decision.FLIPPED): MoveStep.OPEN,
+    # Needed even if the abort came before FENCE or INSTALL. After these steps, a late FENCE or INSTALL has no effect.
+    (Role.SOURCE, Decision.ABORTED): MoveStep.UNFENCE,
+    (Role.TARGET, Decision.ABORTED): MoveStep.DISCARD,
+}
+"""The step that a group's leader proposes, by the group's role and by the applied decision."""
+
+RANK = {
+    MoveStep.FENCE: 1,
+    MoveStep.INSTALL: 1,
+    MoveStep.UNFENCE: 2,
+    MoveStep.RELEASE: 2,
+    MoveStep.OPEN: 2,
+    MoveStep.DISCARD: 2,
+}
+"""Within one move, a step has an effect only if its rank is higher than the last one's. An unmoved slot has rank 0."""
+
+LAST_RANK = 2
+
+Rank = tuple[int, int]
+"""A move's number and the rank of its last step."""
+
+SERVING_AFTER = frozenset({MoveStep.UNFENCE, MoveStep.OPEN})
+DROPPED_AFTER = frozenset({MoveStep.RELEASE, MoveStep.DISCARD})
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    """A set of slots, ascending, that moves between two groups. The meta log numbers moves from 1."""
+
+    number: int
+    source: GroupId
+    target: GroupId
+    slots: tuple[Slot, ...]
+
+    def role_of(self, group: GroupId) -> Role | None:
+        if group == self.source:
+            return Role.SOURCE
+        return Role.TARGET if group == self.target else None
+
+
+@dataclass(frozen=True, slots=True)
+class MoveRecord:
+    """The state of a move according to the meta log.
+
+    `copied`: the target has the bulk of the data, so the fence will be short. `ended`: groups that have applied their
+    last step.
+    """
+
+    move: Move
+    copied: bool = False
+    decision: Decision | None = None
+    ended: frozenset[GroupId] = frozenset()
+
+    @property
+    def is_over(self) -> bool:
+        return {self.move.source, self.move.target} <= self.ended
+
+
+_Change = Callable[[MoveRecord], MoveRecord]
+
+
+@dataclass(frozen=True, slots=True)
+class MoveBook:
+    """Every move that is not over, by number. `newest` is the last number given.
+
+    Each method returns the book after an entry of that kind, or the book itself if the entry has no effect.
+    """
+
+    records: tuple[MoveRecord, ...] = ()
+    newest: int = 0
+
+    def record(self, number: int) -> MoveRecord | None:
+        return next((record for record in self.records if record.move.number == number), None)
+
+    @property
+    def is_fence_up(self) -> bool:
+        """True while writers wait for a fence, or soon will: between the copy and the decision."""
+        return any(record.copied and record.decision is None for record in self.records)
+
+    @property
+    def targets(self) -> dict[Slot, NodeId]:
+        """Where the slots of undecided moves go."""
+        undecided = [record.move for record in self.records if record.decision is None]
+        return {slot: NodeId(move.target) for move in undecided for slot in move.slots}
+
+    @property
+    def groups(self) -> frozenset[GroupId]:
+        """The sources and targets of all moves that are not over."""
+        return frozenset(group for record in self.records for group in (record.move.source, record.move.target))
+
+    @property
+    def owed_discards(self) -> dict[GroupId, int]:
+        """The groups that have not reported the DISCARD of an aborted move yet, each with the oldest such move."""
+        owed: dict[GroupId, int] = {}
+        for record in self.records:
+            if record.decision is Decision.ABORTED and record.move.target not in record.ended:
+                owed.setdefault(record.move.target, record.move.number)
+        return owed
+
+    def has_ended_in(self, number: int, group: GroupId) -> bool:
+        """True if a group of this move has reported its last step. False for a move that this book has not seen yet."""
+        record = self.record(number)
+        return number <= self.newest if record is None else group in record.ended
+
+    def owners_after(self, owners: Sequence[NodeId]) -> list[NodeId]:
+        """The owners of all slots if the undecided moves succeed."""
+        targets = self.targets
+        return [targets.get(slot, owner) for slot, owner in enumerate(owners)]
+
+    def plan(self, source: GroupId, target: GroupId, slots: Iterable[Slot]) -> "MoveBook":
+        """Start a move. Raise `MalformedInput` if one of its slots is in an undecided move."""
+        move = Move(self.newest + 1, source, target, tuple(sorted(set(slots))))
+        if source == target or not move.slots:
+            raise MalformedInput(f"a move of {len(move.slots)} slots from {source} to {target}")
+        wanted = set(move.slots)
+        for record in self.records:
+            shared = wanted & set(record.move.slots)
+            if record.decision is None and shared:
+                raise MalformedInput(f"slot {min(shared)} is in move {record.move.number}, which is not decided")
+        return MoveBook((*self.records, MoveRecord(move)), move.number)
+
+    def report_copied(self, number: int) -> "MoveBook":
+        """The target has the bulk of the data, so the source may fence."""
+        return self._changed(number, lambda record: replace(record, copied=True))
+
+    def decide(self, number: int, decision: Decision) -> "MoveBook":
+        return self._changed(number, lambda record: record if record.decision else replace(record, decision=decision))
+
+    def report_ended(self, number: int, group: GroupId) -> "MoveBook":
+        """`group` has applied its last step. The move is dropped once both groups have."""
+        return self._changed(number, lambda record: replace(record, ended=record.ended | {group}))
+
+    def is_readable_behind_fence(self, number: int) -> bool:
+        """True if the source may serve a strong read of a slot that this move has fenced.
+
+        Call it only on a meta state confirmed by ReadIndex. An unknown move is over, so the reader is redirected.
+        """
+        record = self.record(number)
+        return record is not None and record.decision is not Decision.FLIPPED
+
+    def _changed(self, number: int, change: _Change) -> "MoveBook":
+        record = self.record(number)
+        if record is None:
+            return self
+        changed = change(record)
+        if changed == record:
+            return self
+        kept = (changed if other is record else other for other in self.records)
+        return replace(self, records=tuple(each for each in kept if not each.is_over))
+
+
+@dataclass(frozen=True, slots=True)
+class SlotState:
+    """The state of one slot in one group: whether the group holds the data, and the last step that changed it."""
+
+    is_held: bool
+    move: int = 0
+    step: MoveStep | None = None
+
+    @property
+    def rank(self) -> Rank:
+        """Only a step with a higher rank has an effect."""
+        return self.move, RANK[self.step] if self.step else 0
+
+    @property
+    def is_serving(self) -> bool:
+        """True if reads and writes are accepted: neither fenced nor waiting to be opened."""
+        return self.is_held and (self.step is None or self.step in SERVING_AFTER)
+
+    @property
+    def is_fenced(self) -> bool:
+        """True if a move has stopped the writes."""
+        return self.is_held and self.step is MoveStep.FENCE
+
+    def after(self, step: MoveStep, move: int) -> "SlotState":
+        """The state after an entry; `self` if the entry has no effect."""
+        if (move, RANK[step]) <= self.rank:
+            return self
+        is_held = step not in DROPPED_AFTER and (self.is_held or step is MoveStep.INSTALL)
+        return SlotState(is_held, move, step)
+
+
+_RANK_OF = attrgetter("rank")
+
+NEVER_HELD = SlotState(is_held=False)
+HELD_SINCE_BOOTSTRAP = SlotState(is_held=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Adoption:
+    """An entry of a data group: the spread databases from the number `first` on, and its own slots of them."""
+
+    first: int
+    databases: tuple[str, ...]
+    slots: tuple[Slot, ...]
+
+
+@dataclass(frozen=True)
+class GroupSlots:
+    """The slots of one data group according to its own log. `known` includes slots it has given away."""
+
+    known: dict[Slot, SlotState] = field(default_factory=dict)
+    slot_map: SlotMap = field(default_factory=SlotMap)
+    _lowest: dict[int, Rank] = field(default_factory=dict, init=False, compare=False, repr=False)
+    """Cache of `lowest_rank`, by the move's number."""
+
+    @classmethod
+    def bootstrapped(cls, slots: Iterable[Slot]) -> "GroupSlots":
+        """A group that owns `slots` from its first entry on."""
+        return cls(dict.fromkeys(slots, HELD_SINCE_BOOTSTRAP))
+
+    def state_of(self, slot: Slot) -> SlotState:
+        return self.known.get(slot, NEVER_HELD)
+
+    def held(self, database: str) -> list[Slot]:
+        return [slot for slot in self.slot_map.slots_of(database) if self.state_of(slot).is_held]
+
+    def served(self, database: str) -> list[Slot]:
+        return [slot for slot in self.slot_map.slots_of(database) if self.state_of(slot).is_serving]
+
+    def after_adoption(self, adoption: Adoption) -> "GroupSlots":
+        """Only databases that are new here count, so a late or repeated entry has no effect."""
+        skipped = len(self.slot_map.spread) - adoption.first
+        if not 0 <= skipped < len(adoption.databases):
+            return self
+        new = dict.fromkeys([slot for slot in adoption.slots if slot >= self.slot_map.slot_count], HELD_SINCE_BOOTSTRAP)
+        return GroupSlots({**self.known, **new}, SlotMap(self.slot_map.spread + adoption.databases[skipped:]))
+
+    @cached_property
+    def runs(self) -> tuple[tuple[Slot, int, SlotState], ...]:
+        """First slot, length and state of each run of known slots with the same state, ascending."""
+        runs: list[tuple[Slot, int, SlotState]] = []
+        first, count, last = 0, 0, NEVER_HELD
+        for slot in sorted(self.known):
+            state = self.known[slot]
+            if slot == first + count and (state is last or state == last):
+                count += 1
+                continue
+            if count:
+                runs.append((first, count, last))
+            first, count, last = slot, 1, state
+        return (*runs, (first, count, last)) if count else ()
+
+    def lowest_rank(self, move: Move) -> Rank:
+        lowest = self._lowest.get(move.number)
+        if lowest is None:
+            lowest = min(map(_RANK_OF, map(self.state_of, move.slots)))
+            self._lowest[move.number] = lowest
+        return lowest
+
+    def has_passed(self, move: int, slots: Iterable[Slot]) -> bool:
+        """True if no step of this move can have an effect on its slots any more."""
+        return all(self.state_of(slot).rank >= (move, LAST_RANK) for slot in slots)
+
+    def are_installed(self, move: Move) -> bool:
+        """True if this move's install is the last step of each of its slots."""
+        states = map(self.state_of, move.slots)
+        return all(state.move == move.number and state.step is MoveStep.INSTALL for state in states)
+
+    def after(self, step: MoveStep, move: int, slots: Iterable[Slot]) -> tuple["GroupSlots", tuple[Slot, ...]]:
+        """The slots after an entry, and those on which it had an effect (ascending)."""
+        changed: dict[Slot, SlotState] = {}
+        known, last, state = self.known, NEVER_HELD, NEVER_HELD.after(step, move)
+        for slot in sorted(slots):
+            before = known.get(slot, NEVER_HELD)
+            if before is not last:  # neighbours mostly share their state
+                last, state = before, before.after(step, move)
+            if state is not before:
+                changed[slot] = state
+        return GroupSlots({**self.known, **changed}, self.slot_map) if changed else self, tuple(changed)
+
+
+def due_steps(slots: GroupSlots, book: MoveBook, group: GroupId) -> tuple[tuple[MoveStep, Move], ...]:
+    """The steps that the leader of `group` should propose next. An install also waits for its files.
+
+    The owners in the partition table do not matter: a leader with an old meta log would then discard moved slots.
+    """
+    due: list[tuple[MoveStep, Move]] = []
+    for record in book.records:
+        role = record.move.role_of(group)
+        if role is None:
+            continue
+        step = NEXT_STEP[role, record.decision]
+        if step is MoveStep.FENCE and not record.copied:
+            continue
+        if (record.move.number, RANK[step]) > slots.lowest_rank(record.move):
+            due.append((step, record.move))
+    return tuple(due)
+
+
+class Report(Enum):
+    FLIP = "flip"
+    ENDED = "ended"
+
+
+def due_reports(slots: GroupSlots, book: MoveBook, group: GroupId) -> tuple[tuple[Report, Move], ...]:
+    """The reports that the leader of `group` should make, according to the steps *applied* in its own log."""
+    due: list[tuple[Report, Move]] = []
+    for record in book.records:
+        if record.move.role_of(group) is None:
+            continue
+        number = record.move.number
+        lowest = slots.lowest_rank(record.move)
+        if record.decision is None and lowest == (number, RANK[MoveStep.INSTALL]) and slots.are_installed(record.move):
+            due.append((Report.FLIP, record.move))
+        elif record.decision is not None and lowest >= (number, LAST_RANK) and group not in record.ended:
+            due.append((Report.ENDED, record.move))
+    return tuple(due)

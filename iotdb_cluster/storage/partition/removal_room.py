@@ -1,0 +1,49 @@
+"""Estimates the disk that a removal needs on the other nodes (docs/internals/life-cycle.md, "Room for a removal")."""
+
+from collections import Counter
+from dataclasses import replace
+
+from iotdb_cluster.storage.partition.moves import MoveBook
+from iotdb_cluster.storage.partition.placement import Placement
+from iotdb_cluster.storage.partition.rebalancing import missing_transfers, moves_in_turn
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.types.identity import NodeId, Slot
+
+
+def bytes_needed(roster: Roster, placement: Placement, book: MoveBook, removed: NodeId) -> dict[NodeId, int]:
+    """For each node that stays, the least that its disk grows at some moment of the removal.
+
+    First the groups replace the removed member, and then its slots move. A member of both groups of a move holds its
+    data twice for a while. At best, one move ends before the next one needs room.
+    """
+    after = replace(roster, leaving=roster.leaving | {removed})
+    planned = placement.after_ring_change().plan(roster.table, after.staying, book, {})
+    with_new_members = Counter[NodeId]()
+    at_the_end = Counter[NodeId]()
+    sizes = _sizes_of_slots(placement)
+    for slot, size in sizes.items():
+        owner = roster.table.header_of(slot)
+        record = roster.group(owner)
+        assert record is not None, "each header has a group"
+        sources = _members(after, owner)
+        targets = _members(after, planned.get(slot, owner))
+        with_new_members.update(dict.fromkeys(sources - record.members, size))
+        at_the_end.update(dict.fromkeys(targets, size))
+        at_the_end.subtract(dict.fromkeys(record.members, size))
+    held_twice = Counter[NodeId]()
+    for move in moves_in_turn(missing_transfers(roster.table, after.staying, book, planned)):
+        if move.source == removed:
+            in_both = _members(after, move.source) & _members(after, move.target)
+            held_twice |= Counter(dict.fromkeys(in_both, sum(sizes[slot] for slot in move.slots)))
+    return {node: max(with_new_members[node], at_the_end[node] + held_twice[node]) for node in after.staying}
+
+
+def _members(roster: Roster, header: NodeId) -> frozenset[NodeId]:
+    return roster.wanted_members(header) or frozenset()
+
+
+def _sizes_of_slots(placement: Placement) -> Counter[Slot]:
+    sizes = Counter[Slot]()
+    for of_database in placement.sizes.values():
+        sizes.update(of_database)
+    return sizes

@@ -1,0 +1,234 @@
+"""Nodes, ring and groups of the cluster according to the meta log (docs/internals/life-cycle.md).
+
+The ring says which members a group should have. Reports say which members it has. If they differ, the group's leader
+changes its members.
+"""
+
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from iotdb_cluster.errors import ChangeRunning, MetadataRefused
+from iotdb_cluster.storage.partition.ring import identifiers_from
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types.identity import LogIndex, Node, NodeId
+from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.wording import counted
+
+BOOTSTRAP_INDEX: LogIndex = 1
+"""Index of a data group's bootstrap membership in its log."""
+
+
+@dataclass(frozen=True, slots=True)
+class GroupRecord:
+    """The state of a data group according to the meta log.
+
+    `initial_members` are its first voters and never change. `members` are the voters of the last reported membership,
+    which is committed at `index` of the group's log.
+    """
+
+    header: Node
+    initial_members: frozenset[NodeId]
+    members: frozenset[NodeId]
+    index: LogIndex = BOOTSTRAP_INDEX
+
+
+@dataclass(frozen=True)
+class Roster:
+    """Members of the cluster and of its groups.
+
+    `joining` nodes were added but are not on the ring yet, oldest first. `leaving` nodes were removed but are still in
+    the meta group. `tombstones` are identifiers that must never be used again. Invariants: `groups` is sorted by
+    header, with one record for each node of the table; no node is both in the table and joining.
+    """
+
+    membership: Membership
+    table: PartitionTable
+    groups: tuple[GroupRecord, ...]
+    joining: tuple[Node, ...] = ()
+    leaving: frozenset[NodeId] = frozenset()
+    tombstones: frozenset[NodeId] = frozenset()
+
+    @classmethod
+    def bootstrapped(cls, table: PartitionTable) -> "Roster":
+        """The first roster: all nodes of the table are voters and bootstrap the groups."""
+        return cls(Membership(table.identifiers), table, tuple(_bootstrapped(table, node) for node in table.nodes))
+
+    @property
+    def nodes(self) -> tuple[Node, ...]:
+        """All nodes by identifier, including joining ones."""
+        return tuple(sorted((*self.table.nodes, *self.joining), key=lambda node: node.identifier))
+
+    def node(self, identifier: NodeId) -> Node | None:
+        return self._by_identifier.get(identifier)
+
+    @cached_property
+    def _by_identifier(self) -> dict[NodeId, Node]:
+        return {node.identifier: node for node in (*self.joining, *self.table.nodes)}
+
+    def is_joining(self, identifier: NodeId) -> bool:
+        return any(node.identifier == identifier for node in self.joining)
+
+    def group(self, header: NodeId) -> GroupRecord | None:
+        """The record of a group; None if it does not exist or has ended."""
+        return next((record for record in self.groups if record.header.identifier == header), None)
+
+    @cached_property
+    def staying(self) -> tuple[NodeId, ...]:
+        """The nodes on the ring that do not leave, in ring order."""
+        return tuple(header for header in self.table.headers if header not in self.leaving)
+
+    def wanted_members(self, header: NodeId) -> frozenset[NodeId] | None:
+        """The members that a group should have: the first staying nodes from the header's place on the ring.
+
+        None if the header leaves and owns no slot. Its group ends with it.
+        """
+        if header not in self._wanted:
+            self._wanted[header] = self._find_wanted(header)
+        return self._wanted[header]
+
+    @cached_property
+    def _wanted(self) -> dict[NodeId, frozenset[NodeId] | None]:
+        """Cache of `wanted_members`, which every node asks for each of its groups several times a second."""
+        return {}
+
+    def _find_wanted(self, header: NodeId) -> frozenset[NodeId] | None:
+        if header in self.leaving and not self.table.slots_of(header):
+            return None
+        return frozenset(identifiers_from(self.staying, header, self.table.replica_num))
+
+    def is_settled_group(self, record: GroupRecord) -> bool:
+        """True if the group has the members that it should have."""
+        return self.wanted_members(record.header.identifier) in (None, record.members)
+
+    @cached_property
+    def change_under_way(self) -> str | None:
+        """The change that must end before the ring may change again, in words; None if there is none."""
+        on_ring = sorted(self.leaving & self.table.identifiers)
+        if on_ring:
+            return f"node {on_ring[0]} is leaving"
+        for record in self.groups:
+            if not self.is_settled_group(record):
+                return f"data group {record.header.identifier} is changing its members"
+        return None
+
+    def is_drained(self, identifier: NodeId) -> bool:
+        """True if a leaving node owns no slot and is in no group but its own, which ends with it."""
+        if identifier in self.table.identifiers and self.table.slots_of(identifier):
+            return False
+        return all(identifier not in record.members for record in self.groups if record.header.identifier != identifier)
+
+    # ---- entries of the meta log ----
+    def after_adding(self, node: Node) -> "Roster":
+        """ADD_NODE. The same node again changes nothing. Raise `MetadataRefused` if its identifier was in use.
+
+        It replaces a joining node with the same address, which must have lost its directory.
+        """
+        if node == self.node(node.identifier):
+            return self
+        if node.identifier in self.tombstones or self.node(node.identifier) is not None:
+            raise MetadataRefused(f"the identifier {node.identifier} is or was in use")
+        roster = self
+        for other in self.joining:
+            if other.meta_address == node.meta_address:
+                roster = roster._after_removing(other.identifier)
+        return replace(roster, joining=(*roster.joining, node))
+
+    def after_removing(self, node: Node, *, is_urgent: bool, moving: str | None = None) -> "Roster":
+        """REMOVE_NODE. Raise `MetadataRefused`, or `ChangeRunning` if another change must end first.
+
+        `moving` describes running slot moves, if any. `is_urgent` ignores other changes, because they may wait for this
+        node.
+        """
+        identifier = node.identifier
+        if self.node(identifier) is None:
+            raise MetadataRefused(f"{node} is not in the cluster")
+        if identifier in self.leaving or self.is_joining(identifier):
+            return self._after_removing(identifier)
+        if len(self.staying) <= self.table.replica_num:
+            raise MetadataRefused(
+                f"{self.table.replica_num} replicas need {len(self.staying)} nodes: "
+                "add a node, or lower the number of replicas"
+            )
+        under_way = self.change_under_way or moving
+        if under_way is not None and not is_urgent:
+            raise ChangeRunning(f"{under_way}: try again when that is done")
+        return self._after_removing(identifier)
+
+    def _after_removing(self, identifier: NodeId) -> "Roster":
+        if self.is_joining(identifier) and identifier not in self.membership.members:
+            return self._without(frozenset({identifier}))
+        return replace(self, leaving=self.leaving | {identifier})
+
+    def after_replicas(
+        self, count: int, index: LogIndex, *, moving: str | None = None, may_relieve: bool = False
+    ) -> "Roster":
+        """REPLICAS. The same number again changes nothing. Raise `MetadataRefused`, or `ChangeRunning`.
+
+        Groups that still change their members do not matter: if a new member dies, the number must be lowered again.
+        With `may_relieve`, a lower number does not wait for a removal either, which may lack room for the present one.
+        """
+        most = len(self.staying)
+        if not 1 <= count <= most:
+            raise MetadataRefused(
+                f"{count} replicas are not possible: a cluster of {counted(most, 'node')} can have 1 to {most}; "
+                "add nodes first for more"
+            )
+        if count == self.table.replica_num:
+            return self
+        on_ring = sorted(self.leaving & self.table.identifiers)
+        under_way = f"node {on_ring[0]} is leaving" if on_ring else moving
+        relieves_removal = may_relieve and bool(on_ring) and count < self.table.replica_num
+        if under_way is not None and not relieves_removal:
+            raise ChangeRunning(f"{under_way}: try again when that is done")
+        return replace(self, table=replace(self.table, replica_num=count, meta_index=index))
+
+    def after_membership(self, membership: Membership, index: LogIndex) -> "Roster":
+        """A change of the meta group's members.
+
+        A joining node that is now a voter gets its place on the ring and its group. A node that is no longer a member
+        becomes a tombstone.
+        """
+        before = self.membership.members
+        roster = replace(self, membership=membership)
+        if membership.is_joint:
+            return roster
+        for node in self.joining:
+            if node.identifier in membership.voters:
+                roster = roster._with_ring_place(node, index)
+        gone = before - membership.members
+        return roster._without(gone, index) if gone else roster
+
+    def _with_ring_place(self, node: Node, index: LogIndex) -> "Roster":
+        table = self.table.with_node(node).at(index)
+        joining = tuple(other for other in self.joining if other != node)
+        groups = sorted((*self.groups, _bootstrapped(table, node)), key=lambda record: record.header.identifier)
+        return replace(self, table=table, joining=joining, groups=tuple(groups))
+
+    def _without(self, gone: frozenset[NodeId], index: LogIndex | None = None) -> "Roster":
+        table = self.table
+        for identifier in sorted(gone & table.identifiers):
+            if not table.slots_of(identifier):
+                table = table.without_node(identifier)
+        if table is not self.table and index is not None:
+            table = table.at(index)
+        return replace(
+            self,
+            table=table,
+            groups=tuple(record for record in self.groups if record.header.identifier in table.identifiers),
+            joining=tuple(node for node in self.joining if node.identifier not in gone),
+            leaving=self.leaving - gone,
+            tombstones=self.tombstones | gone,
+        )
+
+    def after_report(self, header: NodeId, index: LogIndex, members: frozenset[NodeId]) -> "Roster":
+        """GROUP_MEMBERS: a group committed these voters at `index` of its log. A late report changes nothing."""
+        record = self.group(header)
+        if record is None or index <= record.index:
+            return self
+        newer = replace(record, members=members, index=index)
+        return replace(self, groups=tuple(newer if each is record else each for each in self.groups))
+
+
+def _bootstrapped(table: PartitionTable, node: Node) -> GroupRecord:
+    members = frozenset(member.identifier for member in table.group_of(node.identifier))
+    return GroupRecord(node, initial_members=members, members=members)

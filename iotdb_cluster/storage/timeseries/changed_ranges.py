@@ -1,0 +1,73 @@
+"""The times at which the points of a database have changed. Continuous queries compute these windows again."""
+
+from dataclasses import dataclass, field
+
+import numpy as np
+
+from iotdb_cluster.errors import ChangeRunning
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+
+_NEAR = 1_000
+"""Times within this distance share a span, so that most single rows change nothing."""
+_GAPS_MAX = 16
+"""A batch is split at its largest gaps. Otherwise one late row would mark all times up to the present."""
+
+
+class ChangesUnreported(ChangeRunning):
+    """The answer "no" to a `CheckReportedPlan`. An entry has no other way to answer than by its outcome."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChangedRanges:
+    """The changes that the meta group may not know yet. Needs `Feature.CONTINUOUS_QUERIES`.
+
+    The manifest stores them, so they stay with the database through snapshots and moves.
+    """
+
+    backlog: Backlog = field(default_factory=Backlog)
+
+    @property
+    def is_recording(self) -> bool:
+        """False until the first round. So a database that no query reads or writes pays nothing."""
+        return self.backlog.round != 0
+
+    def has_reported(self, until: int) -> bool:
+        """True if the meta group knows all changes at times up to `until`."""
+        return self.is_recording and all(span.first > until for span in (*self.backlog.taken, *self.backlog.waiting))
+
+    def after_take(self, number: int) -> "ChangedRanges":
+        """Forget the taken changes, and take the waiting ones. Before the first round, anything may have changed."""
+        if number != self.backlog.round:
+            return self
+        backlog = self.backlog if self.is_recording else Backlog(waiting=(ALL_TIMES,))
+        return ChangedRanges(backlog.after_step(ALL_TIMES.last + 1, takes=True))
+
+    def with_moved(self, moved: "ChangedRanges") -> "ChangedRanges":
+        """Add the changes of buckets that have moved here. If only one part records, anything may have changed."""
+        if not self.is_recording and not moved.is_recording:
+            return self
+        spans = [*moved.backlog.taken, *moved.backlog.waiting]
+        if self.is_recording != moved.is_recording:
+            spans.append(ALL_TIMES)
+        backlog = self.backlog._replace(round=self.backlog.round or moved.backlog.round)
+        return ChangedRanges(backlog.with_changes(spans))
+
+    def after_change(self, *spans: Span) -> "ChangedRanges":
+        return ChangedRanges(self.backlog.with_changes(spans)) if self.is_recording else self
+
+    def after_row(self, time: int) -> "ChangedRanges":
+        if any(first <= time <= last and not deleted for first, last, deleted in reversed(self.backlog.waiting)):
+            return self
+        return self.after_change(Span(time, min(time + _NEAR, ALL_TIMES.last)))
+
+    def after_rows(self, times: Times) -> "ChangedRanges":
+        first, last = int(times.min()), int(times.max())
+        if last - first <= _NEAR:
+            return self.after_change(Span(first, last))
+        times = np.unique(times)
+        gaps = np.diff(times).view(np.uint64)
+        cuts = np.sort(np.argsort(gaps, kind="stable")[-_GAPS_MAX:])
+        firsts = [first, *times[cuts + 1].tolist()]
+        lasts = [*times[cuts].tolist(), last]
+        return self.after_change(*map(Span, firsts, lasts))

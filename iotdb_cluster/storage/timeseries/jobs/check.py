@@ -1,0 +1,118 @@
+"""Finds damage in a group's directory, and sets damaged data files aside."""
+
+from collections.abc import Container, Iterator
+from dataclasses import replace
+
+from iotdb_cluster.errors import Corruption, MalformedInput
+from iotdb_cluster.storage.timeseries.parquet.file_health import ASIDE_DIRECTORY
+from iotdb_cluster.storage.timeseries.parquet.manifest import (
+    MANIFEST_FILE,
+    MANIFEST_VERSION,
+    DatabaseContent,
+    DataFile,
+    Manifest,
+    load_manifest,
+    save_manifest,
+)
+from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
+from iotdb_cluster.storage.timeseries.schema.file import load_schema
+from iotdb_cluster.types.backlog import Span, joined
+from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, read_stored
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.paths import ROOT
+
+
+def current_manifest(disk: Disk, directory: str, at_least: LogIndex = 0) -> Manifest:
+    """The manifest of a store whose log has dropped the entries up to `at_least`. It is empty before the first flush.
+
+    Raise `Corruption` if it is damaged, missing or outdated. A start would delete the files that it does not name.
+    """
+    path = f"{directory}/{MANIFEST_FILE}"
+    manifest = load_manifest(disk, directory) or Manifest()
+    if manifest.covered.index < at_least:
+        what = f"it ends at entry {manifest.covered.index}" if disk.exists(path) else "the file is missing"
+        raise Corruption(path, 0, f"{what}, but the log begins after entry {at_least}")
+    present = data_files_in(disk, directory)
+    lacks_files = not {file.directory_path for file in manifest.files}.issubset(present)
+    if lacks_files and any(file_number(each) >= manifest.next_file for each in present):
+        raise Corruption(path, 0, "it is outdated: some of its data files are missing, and newer ones are there")
+    return manifest
+
+
+def data_files_in(disk: Disk, directory: str) -> list[str]:
+    """The paths of all complete data files in a group's directory, whether its manifest names them or not."""
+    databases = [name for name in disk.list_directory(directory) if name.startswith(f"{ROOT}.")]
+    paths = [f"{database}/{name}" for database in databases for name in disk.list_directory(f"{directory}/{database}")]
+    return [path for path in paths if path.endswith(DATA_FILE_SUFFIX)]
+
+
+def file_number(path: str) -> int:
+    """The number in the name of a data file. 0 for the file of a move."""
+    digits = path.rpartition("/")[2].removesuffix(DATA_FILE_SUFFIX)
+    return int(digits) if digits.isdecimal() else 0
+
+
+def verify_manifest(disk: Disk, directory: str) -> None:
+    """Raise `Corruption` if a manifest that this process has loaded or saved is damaged now."""
+    path = f"{directory}/{MANIFEST_FILE}"
+    try:
+        Manifest.decode(read_stored(disk, path, uncached=True))
+    except MalformedInput as error:
+        raise Corruption(path, 0, error.message) from error
+
+
+def damage_in(disk: Disk, directory: str, at_least: LogIndex = 0) -> Iterator[Corruption]:
+    """All damage in the manifest, the schema and the data files. Reads every file once."""
+    try:
+        manifest = current_manifest(disk, directory, at_least)
+    except Corruption as error:
+        yield error
+        return
+    try:
+        load_schema(disk, directory, manifest.schema)
+    except Corruption as error:
+        yield error
+    for _, damage in damaged_files(disk, directory, manifest):
+        yield damage
+
+
+def damaged_files(disk: Disk, directory: str, manifest: Manifest) -> Iterator[tuple[DataFile, Corruption]]:
+    for file in manifest.files:
+        try:
+            verify_file(disk, f"{directory}/{file.directory_path}", file)
+            if manifest.version == MANIFEST_VERSION:
+                load_index(disk, directory, file)
+        except Corruption as error:
+            yield file, error
+
+
+def set_aside(disk: Disk, directory: str) -> list[DataFile]:
+    """Go on without the damaged files of a group, and keep them in another directory. Return them.
+
+    Only for a group of one member. Others would have points that this one lacks.
+    """
+    manifest = current_manifest(disk, directory)
+    damaged = [file for file, _ in damaged_files(disk, directory, manifest)]
+    for file in damaged:
+        path = f"{directory}/{file.directory_path}"
+        if disk.exists(path):
+            disk.rename(path, f"{ASIDE_DIRECTORY}/{path}")
+    if damaged:
+        save_manifest(disk, directory, without_files(manifest, damaged))
+    return damaged
+
+
+def without_files(manifest: Manifest, gone: Container[DataFile]) -> Manifest:
+    """The manifest after the loss of some files. It records the loss, so that no command replaces their last copy."""
+    return replace(manifest, databases=tuple(_after_loss(database, gone) for database in manifest.databases))
+
+
+def _after_loss(database: DatabaseContent, gone: Container[DataFile]) -> DatabaseContent:
+    lost = [file for file in database.files if file in gone]
+    if not lost:
+        return database
+    loss = FileLoss(lost[0].digest, joined(Span(file.min_time, file.max_time) for file in lost))
+    kept = tuple(file for file in database.files if file not in gone)
+    return replace(database, files=kept, losses=(*database.losses, loss))

@@ -1,0 +1,224 @@
+"""Compaction: merges or splits files of a database, and drops deleted and replaced points."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import count, product
+
+from iotdb_cluster.errors import Corruption, FileDamaged
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.jobs.choice import Choice
+from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name, needed_deletions
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span, spans_left, without_deleted
+from iotdb_cluster.storage.timeseries.parquet.file_layout import (
+    Layout,
+    Share,
+    fits_one_file,
+    layout_of_shares,
+    select_devices,
+    shares_of_file,
+    split_layout,
+    suits_one_file,
+)
+from iotdb_cluster.storage.timeseries.parquet.format import Signature
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
+from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged, regrouped, rows_within
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, verify_file
+from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.types.paths import series_path
+
+_MAPPED_BYTES, _FOOTERS_BYTES = 2 << 20, 64 << 20
+"""What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""
+
+
+@dataclass(slots=True)
+class CompactionTask:
+    """Input and result of a compaction. `base` is the durable manifest. `manifest` is None if the job stopped early."""
+
+    base: Manifest
+    choice: Choice
+    widened: WidenedSeries
+    """Those of the schema of `base`. With later ones, a backup of the new files would not fit its schema."""
+    written: list[Indexed] = field(default_factory=list)
+    files: tuple[DataFile, ...] = ()
+    """All files of the database afterwards."""
+    manifest: Manifest | None = None
+
+
+class _Stopped(Exception):
+    """The job stops early, because a flush is more urgent, or the disk has no room."""
+
+
+class CompactionJob(Job):
+    """Rewrites the chosen files, and makes a manifest durable that names the new files instead.
+
+    It applies only the deletions of the manifest, so the files still hold the state at `covered`. It calls
+    `should_stop` before each write with its bytes, and after each read with 0. A job that stops early, or finds a
+    damaged file, changes nothing.
+    """
+
+    def __init__(
+        self,
+        place: StoreDirectory,
+        task: CompactionTask,
+        on_finish: Callable[[], None],
+        on_end: Callable[[], None],
+        should_stop: Callable[[int], bool],
+    ) -> None:
+        super().__init__(on_finish, on_end)
+        self._place = place
+        self._task = task
+        self._should_stop = should_stop
+        self._next_file = task.base.next_file
+        self._version = max(file.version for file, _ in task.choice.files)
+
+    def _work(self) -> None:
+        task = self._task
+        if not all(self._is_intact(file) for file, _ in task.choice.files):
+            return
+        sources = [index.devices for _, index in task.choice.files]
+        split = self._place.splits.get(task.choice.database)
+        try:
+            for (signature, devices), span in product(split_layout(self._outputs(), sources, split), task.choice.spans):
+                found = self._write(signature, devices, span)
+                if found is not None:
+                    task.written.append(found)
+        except (_Stopped, FileDamaged):
+            self._remove_written()
+            return
+        manifest = self._manifest()
+        save_manifest(self._place.disk, self._place.directory, manifest)
+        task.manifest = manifest
+
+    def _is_intact(self, file: DataFile) -> bool:
+        """Parquet's own checksums leave out the footer and the headers of pages. A new file would hide their damage."""
+        try:
+            verify_file(self._place.disk, f"{self._place.directory}/{file.directory_path}", file)
+        except Corruption as damage:
+            self._place.health.damaged[file.directory_path] = damage
+            return False
+        return True
+
+    def _outputs(self) -> Layout:
+        inputs = self._task.choice.files
+        keys = {(name, data_type) for _, index in inputs for name, (_, data_type) in index.columns.items()}
+        kind_cells = self._place.settings.kind_cells
+        shares = [(file, share) for file, index in inputs for share in shares_of_file(index)]
+        if classes := self._task.widened.classes_in(keys):
+            widened_devices = frozenset[str]().union(*classes.values())
+            shares = [(file, part) for file, share in shares for part in self._converted(share, widened_devices)]
+            keys = set[ColumnKey]().union(*[share.columns for _, share in shares])
+        used_cells = sum([share.rows * len(share.columns) for _, share in shares])
+        if suits_one_file(keys, sum([file.rows for file, _ in inputs]), used_cells, kind_cells):
+            return [(tuple(sorted(keys)), None)]
+        if fits_one_file(keys):
+            return layout_of_shares([share for _, share in shares], kind_cells)
+        return layout_of_shares((left for each in shares for left in self._without_deleted_series(*each)), kind_cells)
+
+    def _converted(self, share: Share, widened_devices: frozenset[str]) -> Iterator[Share]:
+        """Divide a share by the columns that its devices have once their values are in their present types."""
+        members: dict[frozenset[ColumnKey], list[str]] = {}
+        for device in sorted(share.devices):
+            columns = share.columns
+            if device in widened_devices:
+                columns = frozenset([self._task.widened.present_key(device, key) for key in columns])
+            members.setdefault(columns, []).append(device)
+        for columns, devices in members.items():
+            yield Share(columns, devices, share.rows * len(devices) // len(share.devices))
+
+    def _without_deleted_series(self, file: DataFile, share: Share) -> Iterator[Share]:
+        """Leave out the series that are deleted whole. Such a series may exist again with another type."""
+        later = [deletion for deletion in self._task.base.deletions if deletion.number > file.clean]
+        if not later:
+            yield share
+            return
+        deletions = DeletionList(later)
+
+        def is_left(device: str, key: ColumnKey) -> bool:
+            own = deletions.for_series(series_path(device, key[0]))
+            return not own or bool(spans_left(own, file.clean))
+
+        for device in share.devices:
+            columns = frozenset([key for key in share.columns if is_left(device, key)])
+            yield Share(columns, (device,), share.rows // len(share.devices))
+
+    def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
+        task = self._task
+        plan = self._place.plan(task.choice.database, self._next_file, self._version, task.base, signature)
+        files = [each for each in task.choice.files if devices is None or not devices.isdisjoint(each[1].devices)]
+        columns = task.widened.with_former_keys(signature)
+        self._next_file += 1
+
+        def select(rows: DeviceRows) -> DeviceRows:
+            self._check_stop(0)
+            return task.widened.convert(rows if devices is None else select_devices(rows, devices).with_values())
+
+        def rows() -> Iterator[DeviceRows]:
+            opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
+            sources = [pieces_of(opened, each, task.base.deletions, span, select, devices, columns) for each in files]
+            row_target = self._place.settings.rows_per_row_group_with(len(signature))
+            return regrouped(merged(sources, row_target), row_target)
+
+        return write_data_file(self._place.disk, replace(plan, before_write=self._check_stop), rows)
+
+    def _check_stop(self, next_bytes: int) -> None:
+        if self._should_stop(next_bytes):
+            raise _Stopped
+
+    def _manifest(self) -> Manifest:
+        task, base, path = self._task, self._task.base, self._task.choice.database
+        gone = {file.name for file, _ in task.choice.files}
+        kept = [file for file in base.files if file.database == path and file.name not in gone]
+        files = [*kept, *(file for file, _ in task.written)]
+        task.files = tuple(sorted(files, key=lambda file: (file.version, file.name)))
+        databases = [
+            replace(database, files=task.files) if database.path == path else database for database in base.databases
+        ]
+        return replace(
+            base,
+            databases=tuple(databases),
+            deletions=needed_deletions(base.deletions, databases),
+            next_file=self._next_file,
+            format=self._place.settings.format,
+        )
+
+    def _remove_written(self) -> None:
+        for file, _ in self._task.written:
+            self._place.disk.remove(f"{self._place.directory}/{file.directory_path}")
+        self._task.written.clear()
+        begun = f"{self._place.directory}/{self._task.choice.database}/{file_name(self._next_file - 1)}"
+        self._place.disk.remove(begun + TEMPORARY_SUFFIX)
+
+
+def pieces_of(
+    opened: OpenedFiles,
+    source: Indexed,
+    deletions: Sequence[Deletion],
+    span: Span,
+    select: Callable[[DeviceRows], DeviceRows] = lambda rows: rows,
+    devices: frozenset[str] | None = None,
+    columns: frozenset[ColumnKey] | None = None,
+) -> Iterator[Piece]:
+    """The rows of a file within a span of time, without deleted ones, by row group.
+
+    With `devices`, row groups without any of them are skipped. With `columns`, others need not be decoded.
+    """
+    file, index = source
+    # Each column is read once, so there is no cache.
+    reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
+    per_opening = max(1, _MAPPED_BYTES * len(index.row_groups) // file.size)
+    reads = count(1)
+
+    def read(row_group: int) -> DeviceRows:
+        rows = reader.rows(row_group, columns)
+        if next(reads) % per_opening == 0 or row_group == len(index.row_groups) - 1:
+            opened.forget(file.directory_path)
+        return without_deleted(rows_within(select(rows), span), file.clean, deletions)
+
+    for row_group in range(len(index.row_groups)):
+        _, first, last = index.extent_of(row_group)
+        if first <= span[1] and span[0] <= last and not (devices and devices.isdisjoint(index.rows_in(row_group)[0])):
+            yield Piece(index.first_key_of(row_group), partial(read, row_group))

@@ -1,0 +1,112 @@
+"""Decides when late or deleted points are worth a fold, which writes much for a small change.
+
+Late points slow down only the readers of their own device. A device with a wrong clock sends some with each flush, for
+years. So a fold must either change a fair share of what it writes, or be rare:
+
+- A partition is folded whenever half of its rows are late. It has then doubled since its last fold.
+- Otherwise a file is folded at most once between two *sweeps*, and only if many readers gain from it.
+- A sweep comes about once a week, and folds all the rest.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from itertools import accumulate
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.types.precision import LEAST_TIME
+
+SWEEP_EVERY_FLUSHES = 168
+"""With a flush each hour, that is a week. Flushes are counted in the manifest, so a restart delays no sweep."""
+
+_LATE_SHARE = 1 / 2
+_SLOWED_SHARE = 1 / 4
+_DELETED_SHARE = 1 / 64
+
+_EDGE = 64
+"""Collectors often repeat their last rows. So while a partition is filled, an overlap with its last 64th may wait."""
+
+Flushes = Sequence[Sequence[Indexed]]
+"""The files of one partition by version, oldest first."""
+
+
+class Overlap(NamedTuple):
+    """Shares of all rows of a partition."""
+
+    late: float
+    """The rows of a device in the flushes that begin before the end of its older rows."""
+    slowed: float
+    """All rows of such devices. Statistics may not answer for them."""
+
+
+class FoldPolicy:
+    """Remembers the folds of a store since its last sweep."""
+
+    def __init__(self) -> None:
+        self._folded: set[str] = set()
+        self._is_sweeping = False
+
+    def begin_sweep(self) -> None:
+        self._folded.clear()
+        self._is_sweeping = True
+
+    def end_sweep(self) -> None:
+        self._is_sweeping = False
+
+    def note_folded(self, written: Iterable[Indexed]) -> None:
+        self._folded.update(file.directory_path for file, _ in written)
+
+    def wants_merge(self, flushes: Flushes, *, is_filling: bool, has_many: bool) -> bool:
+        """True if all flushes of a partition should be merged. With `has_many`, their number alone slows readers."""
+        spans = [span_of(files) for files in flushes]
+        edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE if is_filling else 0
+        if not (has_many or _reach_back(spans, edge)):
+            return False
+        overlap = _overlap_of(flushes, edge)
+        if overlap.late >= _LATE_SHARE:
+            return True
+        if any(file.directory_path in self._folded for files in flushes for file, _ in files):
+            return False
+        if self._is_sweeping:
+            return overlap.late > 0 or not is_filling
+        return has_many or overlap.slowed >= _SLOWED_SHARE
+
+    def wants_rewrite(self, source: Indexed, deletions: Iterable[Deletion]) -> bool:
+        """True if a file should be written without its deleted rows. Not if they have expired, and more will follow."""
+        file, index = source
+        if not index.deleted or file.directory_path in self._folded:
+            return False
+        final = [each for each in deletions if each.since != LEAST_TIME or each.until >= file.max_time]
+        deleted_rows = sum([index.deleted.get(deletion.number, 0) for deletion in final])
+        return deleted_rows > (0 if self._is_sweeping else _DELETED_SHARE * file.rows)
+
+
+def span_of(files: Sequence[Indexed]) -> Span:
+    return min(file.min_time for file, _ in files), max(file.max_time for file, _ in files)
+
+
+def _reach_back(spans: Sequence[Span], edge: int) -> bool:
+    """True if a flush begins before the end of an older one. Otherwise nobody needs to look at its devices."""
+    ends = accumulate((last for _, last in spans), max)
+    return any(first <= end - edge for (first, _), end in zip(spans[1:], ends, strict=False))
+
+
+def _overlap_of(flushes: Flushes, edge: int) -> Overlap:
+    all_rows: Counter[str] = Counter()
+    late_rows: Counter[str] = Counter()
+    ends: dict[str, int] = {}
+    for files in flushes:
+        # Files of one flush may share a device, with different series. They do not overlap each other.
+        older_ends = ends.copy()
+        for _, index in files:
+            device_rows = np.add.reduceat(index.parts.rows[:], index.part_starts[:-1]).tolist()
+            for (device, first, last), rows in zip(index.time_ranges(), device_rows, strict=True):
+                all_rows[device] += rows
+                if device in older_ends and first <= older_ends[device] - edge:
+                    late_rows[device] += rows
+                ends[device] = max(last, ends.get(device, last))
+    slowed_rows = sum([all_rows[device] for device in late_rows])
+    return Overlap(late_rows.total() / all_rows.total(), slowed_rows / all_rows.total())

@@ -1,0 +1,64 @@
+"""Removes what a crash or a dropped database has left in a group's directory."""
+
+from threading import Lock
+
+from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
+from iotdb_cluster.storage.timeseries.jobs.move_staging import MOVES_DIRECTORY, recorded_moves
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.paths import nodes_of
+
+STAGED_DIRECTORY = "staged"
+"""The directory for files of other members until they are installed. No database has this name."""
+
+
+def remove_leftovers(disk: Disk, directory: str, manifest: Manifest) -> None:
+    """Remove all files and directories that neither the manifest nor a running move needs."""
+    named = set(manifest.paths)
+    kept_directories = {database.path for database in manifest.databases}
+    kept_names = {MANIFEST_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, *named}
+    moves = set(recorded_moves(disk, directory)) - set(manifest.ended_moves)
+    for name in disk.list_directory(directory):
+        if name in kept_names:
+            continue
+        if nodes_of(name)[0] != "root":
+            disk.remove(f"{directory}/{name}")
+            continue
+        inside = disk.list_directory(f"{directory}/{name}")
+        kept = [file for file in inside if f"{name}/{file}" in named or move_of(file) in moves]
+        if not kept and name not in kept_directories:
+            disk.remove_directory(f"{directory}/{name}")
+            continue
+        for file in sorted(set(inside) - set(kept)):
+            disk.remove(f"{directory}/{name}/{file}")
+    for name in disk.list_directory(f"{directory}/{MOVES_DIRECTORY}"):
+        if not name.isdigit() or int(name) not in moves:
+            disk.remove(f"{directory}/{MOVES_DIRECTORY}/{name}")
+
+
+class EmptyDirectories:
+    """Removes the directories of dropped databases while the store is open.
+
+    Only jobs and moves put files there. So a flush does it, because no other job runs meanwhile.
+    """
+
+    def __init__(self) -> None:
+        self.lock = Lock()
+        """Other threads hold it while they remove a data file, or record a move."""
+        self._candidates: set[str] = set()
+
+    def remove_file(self, disk: Disk, directory: str, path: str) -> None:
+        with self.lock:
+            disk.remove(f"{directory}/{path}")
+            if database := path.rpartition("/")[0]:
+                self._candidates.add(database)
+
+    def remove(self, disk: Disk, directory: str, manifest: Manifest) -> None:
+        with self.lock:
+            dropped = self._candidates - {database.path for database in manifest.databases}
+            if not dropped or recorded_moves(disk, directory):
+                return
+            self._candidates -= dropped
+            for database in sorted(dropped):
+                if not disk.list_directory(f"{directory}/{database}"):
+                    disk.remove_directory(f"{directory}/{database}")

@@ -1,0 +1,162 @@
+"""The databases of a slot move, as one store sends them to another.
+
+A member of the source offers its files and a `MoveContent`. The members of the target pull the files. They add the
+databases to their own when they apply the install entry. Numbers of deletions, versions of files and the order of
+creation are valid in one store only, so `translated` adapts them.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import accumulate
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
+from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.identity import EntryId
+from iotdb_cluster.types.paths import is_prefix, nodes_of
+
+
+@dataclass(frozen=True, slots=True)
+class MoveContent:
+    """Some databases of a source, as they were after the log entry `covered`.
+
+    If `covered` has reached the fence, this is their final state. `deletions` affect only these databases and have
+    the source's numbers.
+    """
+
+    covered: EntryId
+    databases: tuple[DatabaseContent, ...] = ()
+    deletions: tuple[Deletion, ...] = ()
+    version: int = MANIFEST_VERSION
+    """1 only in a move that format 1 has begun."""
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        """The databases, ascending."""
+        return tuple(database.path for database in self.databases)
+
+    @property
+    def files(self) -> tuple[DataFile, ...]:
+        """All files. The path at the source is `{source's directory}/{file.directory_path}`."""
+        return tuple(file for database in self.databases for file in database.files)
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(file.size for file in self.files)
+
+    def encode(self) -> bytes:
+        """Encode the content for an install entry. Equal contents give equal bytes."""
+        return Manifest(self.covered, b"", self.databases, self.deletions, version=self.version).encode()
+
+    @staticmethod
+    @lru_cache(4)
+    def decode(data: bytes) -> "MoveContent":
+        """Decode the result of `encode`. Raise `MalformedInput` if it is damaged. Several steps read each entry."""
+        found = Manifest.decode(data)
+        for database in found.databases:
+            digests = {file.digest for file in database.files}
+            if len(digests) < len(database.files):
+                raise MalformedInput(f"{database.path}: two files with one digest")
+        return MoveContent(found.covered, found.databases, found.deletions, found.version)
+
+
+def move_content_of(manifest: Manifest, databases: Iterable[str]) -> MoveContent:
+    """Select databases of a durable manifest, with the deletions that affect them."""
+    wanted = set(databases)
+    found = tuple(database for database in manifest.databases if database.path in wanted)
+    deletions = tuple(
+        replace(deletion, path=narrowed(deletion.path, database.path))
+        for deletion in manifest.deletions
+        for database in found
+        if concerns(deletion, database.path)
+    )
+    return MoveContent(manifest.covered, found, deletions)
+
+
+def of_buckets(content: MoveContent, buckets: Mapping[str, Buckets | None]) -> MoveContent:
+    """Keep only the series and deletions of some buckets of each database. Its files stay as they are."""
+    databases: list[DatabaseContent] = []
+    deletions: list[Deletion] = []
+    for database in content.databases:
+        kept = buckets[database.path]
+        runs = [
+            run._replace(devices=tuple([each for each in run.devices if is_in(each, kept)])) for run in database.runs
+        ]
+        databases.append(replace(database, runs=tuple([run for run in runs if run.devices])))
+        for each in (each for each in content.deletions if is_prefix(database.path, each.path)):
+            common = each.buckets if kept is None else kept if each.buckets is None else kept & each.buckets
+            deletions += [] if common == frozenset() else [replace(each, buckets=common)]
+    deletions.sort(key=lambda deletion: deletion.number)
+    return replace(content, databases=tuple(databases), deletions=tuple(deletions))
+
+
+def narrowed(pattern: str, database: str) -> str:
+    """Restrict a pattern to a database."""
+    below = nodes_of(pattern)[len(nodes_of(database)) :]
+    return ".".join((database, *below))
+
+
+def staged_name(move: int, file: DataFile) -> str:
+    """The name of a moved file at the target. It has the digest, because the source's members use different names."""
+    return f"{move_prefix(move)}{file.digest.hex()}.parquet"
+
+
+def move_prefix(move: int) -> str:
+    return f"move-{move}-"
+
+
+def move_of(name: str) -> int | None:
+    """The move that brought a file, complete or not. None for a file that this group flushed."""
+    word, _, rest = name.partition("-")
+    number = rest.partition("-")[0]
+    return int(number) if word == "move" and number.isascii() and number.isdigit() else None
+
+
+@dataclass(frozen=True, slots=True)
+class TranslatedMove:
+    """The content of a move with the numbers of its target."""
+
+    databases: tuple[DatabaseContent, ...]
+    deletions: tuple[Deletion, ...]
+
+
+def translated(content: MoveContent, move: int, next_deletion: int, next_created: int) -> TranslatedMove:
+    """Translate a content for a store whose next deletion and next series get these numbers.
+
+    Each deletion affects the same files as at the source. Files get versions up to 0, so they are older than all files
+    that the target flushes itself.
+    """
+    deletions = sorted(content.deletions, key=lambda deletion: (deletion.number, deletion.path))
+    numbers = [deletion.number for deletion in deletions]
+    versions = sorted({file.version for file in content.files})
+    ages = {version: place - len(versions) + 1 for place, version in enumerate(versions)}
+    runs = sorted((run for database in content.databases for run in database.runs), key=lambda run: run.created)
+    starts = accumulate([run.size for run in runs], initial=next_created)
+    places = dict(zip([run.created for run in runs], starts, strict=False))
+
+    def file_here(file: DataFile) -> DataFile:
+        carried_out = bisect_right(numbers, file.clean)
+        return replace(
+            file,
+            name=staged_name(move, file),
+            version=ages[file.version],
+            clean=next_deletion - 1 + carried_out,
+        )
+
+    databases: list[DatabaseContent] = []
+    for database in content.databases:
+        own = tuple([run._replace(created=places[run.created]) for run in database.runs])
+        files = sorted(map(file_here, database.files), key=lambda file: (file.version, file.name))
+        databases.append(replace(database, runs=own, files=tuple(files)))
+    renumbered = tuple(replace(deletion, number=next_deletion + place) for place, deletion in enumerate(deletions))
+    return TranslatedMove(tuple(databases), renumbered)
+
+
+def check_narrow(content: MoveContent) -> None:
+    """Raise `MalformedInput` if a deletion affects more than the databases of the content."""
+    for deletion in content.deletions:
+        if not any(is_prefix(path, deletion.path) for path in content.paths):
+            raise MalformedInput(f"a deletion of {deletion.path} in a move of {', '.join(content.paths)}")

@@ -1,0 +1,72 @@
+"""Files of a slot move that a target pulls, possibly over several starts.
+
+A file is stored in the directory of its database. Its name contains the number of the move and its digest. A start
+removes the files unless the record of the move, `moves/{number}`, exists.
+"""
+
+from dataclasses import dataclass, field
+from threading import Lock
+
+from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, check_narrow, move_prefix, staged_name
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.disk import Disk
+
+MOVES_DIRECTORY = "moves"
+
+
+@dataclass(frozen=True, slots=True)
+class MoveStaging:
+    """The files of one move in a target's directory. For one thread at a time."""
+
+    disk: Disk
+    directory: str
+    move: int
+    directories_lock: Lock = field(default_factory=Lock)
+    """The lock of `EmptyDirectories`, which must not remove a directory that this move is about to fill."""
+
+    @property
+    def _record(self) -> str:
+        return f"{self.directory}/{MOVES_DIRECTORY}/{self.move}"
+
+    def begin(self, content: MoveContent) -> None:
+        """Record durably which files the move needs. Call it again if the source offers newer files."""
+        check_narrow(content)
+        record = content.encode()
+        with self.directories_lock:
+            self.disk.write_durably(self._record, record)
+
+    def content(self) -> MoveContent | None:
+        """The content recorded last by `begin`, also in an earlier start. None if there is none, or after `remove`."""
+        if not self.disk.exists(self._record):
+            return None
+        try:
+            return MoveContent.decode(self.disk.read(self._record))
+        except FileNotFoundError:
+            # `remove` runs in the background after a flush that covers the end of the move.
+            return None
+
+    def path_of(self, file: DataFile) -> str:
+        """The path of a complete file here. Other members of the target may pull it from there."""
+        return f"{self.directory}/{file.database}/{staged_name(self.move, file)}"
+
+    def missing(self, content: MoveContent) -> tuple[DataFile, ...]:
+        return tuple(file for file in content.files if not self.disk.exists(self.path_of(file)))
+
+    def is_complete(self, content: MoveContent) -> bool:
+        """True if all files are durable here. Only then may this member save the install entry in its log."""
+        return not self.missing(content)
+
+    def remove(self, kept: frozenset[str]) -> None:
+        """Remove the move's files except those in `kept` (paths in the group's directory), then its record."""
+        prefix = move_prefix(self.move)
+        for database in self.disk.list_directory(self.directory):
+            if database.startswith("root."):
+                for name in self.disk.list_directory(f"{self.directory}/{database}"):
+                    if name.startswith(prefix) and f"{database}/{name}" not in kept:
+                        self.disk.remove(f"{self.directory}/{database}/{name}")
+        self.disk.remove(self._record)
+
+
+def recorded_moves(disk: Disk, directory: str) -> list[int]:
+    """The moves with a record in a group's directory, ascending."""
+    return sorted(int(name) for name in disk.list_directory(f"{directory}/{MOVES_DIRECTORY}") if name.isdigit())

@@ -1,0 +1,359 @@
+"""Points in memory: blocks in the order of the log.
+
+A block is sorted by device, but not by time. A reader collects its points from all blocks. Once reading has cost more
+than joining the blocks would have, they are joined for all readers.
+"""
+
+import struct
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property, lru_cache
+from operator import itemgetter
+from sys import intern
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows, NumberArrays
+from iotdb_cluster.storage.columns.frames import Column, Points, selection_of_latest
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
+from iotdb_cluster.storage.columns.values import (
+    CONVERTERS,
+    NATIVE,
+    TIME,
+    Times,
+    Value,
+    Values,
+    array_of,
+    native,
+    python_value,
+)
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left, times_within
+from iotdb_cluster.types.schema import DataType
+
+ROWS_PER_BLOCK = 512
+"""Single rows wait until there are this many, and then become a block."""
+
+_ROW_BYTES = 160
+_VALUE_BYTES = 40
+
+JOINED_CELLS = 1 << 20
+JOINED_CELLS_PER_POINT = 4
+"""Blocks are joined up to so many cells, or so many for each point. Sparse rows have no empty cells."""
+
+POINTS_PER_VISIT = 20
+"""Searching one block for one series takes as long as joining about this many points."""
+
+
+class RowShape(NamedTuple):
+    """The common properties of rows with the same measurements and types."""
+
+    keys: tuple[ColumnKey, ...]
+    converters: tuple[Callable[[str], Value], ...]
+    places: dict[str, int]
+    """The last position of each measurement, so that readers need not search for it."""
+
+
+@lru_cache(1_024)
+def shape_of(keys: tuple[ColumnKey, ...]) -> RowShape:
+    """The shape of rows with these columns. Rows with equal shapes share it."""
+    converters = tuple(CONVERTERS[data_type] for _, data_type in keys)
+    return RowShape(keys, converters, {name: place for place, (name, _) in enumerate(keys)})
+
+
+Row = tuple[str, int, RowShape, tuple[Value, ...]]
+"""Device, time, shape and converted values."""
+
+
+class BlockIndex(NamedTuple):
+    """What a reader of many devices must know of the times of a block."""
+
+    first: Times
+    last: Times
+    """The least and the greatest time of each device."""
+    unsorted: tuple[str, ...]
+    """The devices whose times do not ascend."""
+    min_time: int
+    max_time: int
+
+
+class MemoryBlock:
+    """Rows that arrived together or were joined. `clean` is the number of the last deletion that was applied."""
+
+    def __init__(self, rows: DeviceRows, clean: int) -> None:
+        self.rows = rows
+        self.clean = clean
+        self.points = rows.points
+        self.size_bytes = rows.size_bytes
+
+    @cached_property
+    def latest(self) -> int:
+        """The greatest time. The first reader computes it, not the writer.
+
+        numpy lets other threads run meanwhile. The thread that applies all entries would have to wait for them.
+        """
+        return int(self.rows.times.max())
+
+    @cached_property
+    def index(self) -> BlockIndex:
+        """The first reader computes it, so that later ones pay only for the rows that they need."""
+        times, ends = self.rows.times.astype(TIME, copy=False), self.rows.ends
+        begins = ends - self.rows.counts
+        is_later = times[1:] > times[:-1]
+        is_later[ends[:-1] - 1] = True
+        unsorted: tuple[str, ...] = ()
+        if len(ends) == len(times):
+            first = last = times
+        elif is_later.all():
+            first, last = times[begins], times[ends - 1]
+        else:
+            first, last = np.minimum.reduceat(times, begins), np.maximum.reduceat(times, begins)
+            places = np.unique(ends.searchsorted(np.flatnonzero(~is_later), "right"))
+            unsorted = tuple([self.rows.devices[place] for place in places.tolist()])
+        return BlockIndex(first, last, unsorted, int(first.min()), int(last.max()))
+
+
+class WaitingRows(NamedTuple):
+    """Single rows that are no block yet, and the number of the last deletion before them."""
+
+    rows: tuple[Row, ...]
+    clean: int
+
+    def as_block(self) -> MemoryBlock:
+        return MemoryBlock(arrays_of_rows(self.rows), self.clean)
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesMemory:
+    """One series in one memory table at one moment. `rows` are newer than the blocks."""
+
+    device: str
+    measurement: str
+    data_type: DataType
+    former_types: tuple[DataType, ...]
+    """The types of the points from before the series was widened, oldest first."""
+    blocks: Sequence[MemoryBlock]
+    rows: Sequence[Row]
+    deletions: tuple[Deletion, ...]
+    """The deletions that affect the series."""
+    clean: int
+    """The number of the last deletion before `rows`."""
+
+    def points(self) -> Points:
+        """All points without deleted ones. At equal times, the last value counts."""
+        return self._merged(self.blocks, self.rows)
+
+    def last(self, first: int, last: int) -> tuple[int, Value] | None:
+        """The last point between two times, both included. Reads as few blocks as possible."""
+        found = self._merged((), self.rows).between(first, last).last() if self.rows else None
+        for block in reversed(self.blocks):
+            least = first if found is None else found[0] + 1
+            if least > last:
+                break
+            if block.latest >= least:
+                point = self._merged((block,), ()).between(least, last).last()
+                found = found if point is None else point
+        return found
+
+    def _merged(self, blocks: Sequence[MemoryBlock], rows: Sequence[Row]) -> Points:
+        types = (*self.former_types, self.data_type)
+        sources = [(self._in_block(block.rows, stored), block.clean) for block in blocks for stored in types]
+        times: list[Times] = []
+        values: list[Values] = []
+        for points, clean in [*sources, (self._waiting(rows), self.clean)] if rows else sources:
+            if points is not None:
+                alive = times_within(points.times, spans_left(self.deletions, clean)) if self.deletions else None
+                times.append(points.times if alive is None else points.times[alive])
+                values.append(native(points.values if alive is None else points.values[alive], self.data_type))
+        if not times:
+            return Points(np.empty(0, TIME), np.empty(0, NATIVE[self.data_type]))
+        all_times = (times[0] if len(times) == 1 else np.concatenate(times)).astype(TIME, copy=False)
+        all_values = values[0] if len(values) == 1 else np.concatenate(values)
+        chosen = selection_of_latest(all_times)
+        return Points(all_times, all_values) if chosen is None else Points(all_times[chosen], all_values[chosen])
+
+    def _waiting(self, rows: Sequence[Row]) -> Points:
+        """The points in single rows."""
+        times: list[int] = []
+        values: list[Value] = []
+        for device, time, shape, row in rows:
+            if device == self.device and self.measurement in shape.places:
+                at = shape.places[self.measurement]
+                if shape.keys[at][1] is self.data_type or shape.keys[at][1] in self.former_types:
+                    times.append(time)
+                    values.append(row[at])
+        return Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
+
+    def _in_block(self, rows: DeviceRows, stored: DataType) -> Points | None:
+        """The points of one type in a block, in its order."""
+        at = bisect_left(rows.devices, self.device)
+        column = rows.columns.get((self.measurement, stored))
+        if column is None or rows.devices[at : at + 1] != (self.device,):
+            return None
+        low, high = rows.bounds(at)
+        return column.slice(low, high).present(rows.times[low:high])
+
+
+class MemoryTable:
+    """The points that one database received since the last flush. Changed by one thread, under the store's lock.
+
+    Invariant: `rows` are newer than all blocks with the same devices.
+    """
+
+    def __init__(self) -> None:
+        self.blocks: list[MemoryBlock] = []
+        self.rows: list[Row] = []
+        self.clean = 0
+        """The number of the last deletion before `rows`."""
+        self.empty_cells = 0
+        self._row_devices: set[str] = set()
+        self._row_bytes = 0
+        self._visits = 0
+        self._points_since_join = 0
+
+    def __bool__(self) -> bool:
+        return bool(self.blocks or self.rows)
+
+    @property
+    def points(self) -> int:
+        return sum([block.points for block in self.blocks]) + sum([len(row[3]) for row in self.rows])
+
+    def add_row(self, row: Row, clean: int) -> int:
+        """Add one row. Return by how many bytes the memory grew."""
+        self.rows.append(row)
+        self._row_devices.add(row[0])
+        self.clean = clean
+        grown = _ROW_BYTES + _VALUE_BYTES * len(row[3])
+        for value in row[3]:
+            if type(value) is bytes:
+                grown += len(value)
+        self._row_bytes += grown
+        return grown + self.settle() if len(self.rows) >= ROWS_PER_BLOCK else grown
+
+    def add(self, rows: DeviceRows, clean: int) -> int:
+        """Add rows that are newer than all others. Return by how many bytes the memory grew."""
+        if len(rows) == 1:
+            # As a block of its own, a row would take ten times as much memory.
+            return self.add_row(_single_row(rows), clean)
+        follows_waiting_rows = bool(self.rows) and not self._row_devices.isdisjoint(rows.devices)
+        grown = self.settle() if follows_waiting_rows else 0
+        if type(rows.columns) is not NumberArrays and is_sparse(rows.points, len(rows), len(rows.columns)):
+            rows = replace(rows, columns=SparseColumns.of(len(rows), cells_of(rows.columns, len(rows))))
+        return grown + self._append(rows, clean)
+
+    def settle(self) -> int:
+        """Turn the waiting rows into a block. Return by how many bytes the memory grew. Usually it shrinks."""
+        if not self.rows:
+            return 0
+        rows, self.rows = self.rows, []
+        before, self._row_bytes = self._row_bytes, 0
+        self._row_devices = set()
+        return self._append(arrays_of_rows(rows), self.clean) - before
+
+    def _append(self, rows: DeviceRows, clean: int) -> int:
+        block = MemoryBlock(rows, clean)
+        self.blocks.append(block)
+        self._points_since_join += block.points
+        self.empty_cells += len(rows) * len(rows.columns) - block.points
+        return block.size_bytes
+
+    def view(
+        self,
+        device: str,
+        measurement: str,
+        data_type: DataType,
+        former_types: tuple[DataType, ...],
+        deletions: tuple[Deletion, ...],
+    ) -> SeriesMemory:
+        """The current state of a series."""
+        rows = tuple(self.rows) if device in self._row_devices else ()
+        return SeriesMemory(
+            device, measurement, data_type, former_types, tuple(self.blocks), rows, deletions, self.clean
+        )
+
+    def open_parts(self) -> list[MemoryBlock | WaitingRows]:
+        """All rows, oldest first. This is quick, so a reader may call it under the lock."""
+        return [*self.blocks, WaitingRows(tuple(self.rows), self.clean)] if self.rows else [*self.blocks]
+
+    def parts(self) -> list[tuple[DeviceRows, int]]:
+        """All rows, oldest first, each part with the number of the last deletion before it."""
+        parts = [(block.rows, block.clean) for block in self.blocks]
+        return [*parts, (arrays_of_rows(self.rows), self.clean)] if self.rows else parts
+
+    # -- joining -------------------------------------------------------------------------------------------------------
+
+    def begin_join(self, series: int) -> list[MemoryBlock]:
+        """Count a read of so many series. If a join saves time, return the blocks that the caller must join."""
+        self._visits += len(self.blocks) * series
+        paid = self._visits * POINTS_PER_VISIT
+        if len(self.blocks) < 2 or paid < self._points_since_join:
+            return []
+        self._visits = self._points_since_join = 0
+        newest = self.blocks[-1]
+        total, points, keys = len(newest.rows), newest.points, set(newest.rows.columns)
+        first = len(self.blocks) - 1
+        # An older block waits until the newer ones have half its size, or reads have cost more than joining it would.
+        while first and (len((older := self.blocks[first - 1]).rows) <= 2 * total or points + older.points <= paid):
+            total += len(older.rows)
+            points += older.points
+            keys.update(older.rows.columns)
+            is_cheap = points <= JOINED_CELLS and is_sparse(points, total, len(keys))
+            if not is_cheap and len(keys) * total > max(JOINED_CELLS, JOINED_CELLS_PER_POINT * points):
+                break
+            first -= 1
+        return self.blocks[first:] if first < len(self.blocks) - 1 else []
+
+    def finish_join(self, before: Sequence[MemoryBlock], rows: DeviceRows, clean: int) -> int:
+        """Replace blocks by their joined rows, if they are still here. Return by how many bytes the memory grew."""
+        at = self.blocks.index(before[0]) if before[0] in self.blocks else 0
+        if self.blocks[at : at + len(before)] != before:
+            return 0
+        after = [MemoryBlock(rows, clean)] if len(rows) else []
+        self.blocks = [*self.blocks[:at], *after, *self.blocks[at + len(before) :]]
+        grown: int = sum(each.size_bytes for each in after) - sum(each.size_bytes for each in before)
+        return grown
+
+
+def _single_row(rows: DeviceRows) -> Row:
+    if type(rows.columns) is NumberArrays:
+        shape = shape_of(tuple(rows.columns))
+        numbers = struct.unpack(_format_of(shape.keys), rows.columns.source.values)
+        return rows.devices[0], int(rows.times[0]), shape, numbers
+    present = [(key, column) for key, column in rows.columns.items() if column.valid is None or column.valid[0]]
+    values = tuple([python_value(native(column.values, key[1]), 0) for key, column in present])
+    return rows.devices[0], int(rows.times[0]), shape_of(tuple([key for key, _ in present])), values
+
+
+def _format_of(keys: Sequence[ColumnKey]) -> str:
+    """The format of `struct` for a row of `NumberArrays`."""
+    return "<" + "".join(["d" if data_type is DataType.DOUBLE else "q" for _, data_type in keys])
+
+
+def arrays_of_rows(rows: Sequence[Row]) -> DeviceRows:
+    """Convert single rows to arrays. The rows of a device stay in their order."""
+    rows = sorted(rows, key=itemgetter(0))
+    counts = Counter(map(itemgetter(0), rows))
+    times = np.array([row[1] for row in rows], dtype=TIME)
+    return DeviceRows(tuple(counts), np.cumsum(list(counts.values()), dtype=ENDS), times, _columns_of(rows))
+
+
+def _columns_of(rows: Sequence[Row]) -> Mapping[ColumnKey, Column]:
+    shape = rows[0][2]
+    if all(row[2] is shape for row in rows):
+        by_column = zip(shape.keys, zip(*(row[3] for row in rows), strict=True), strict=True)
+        return {key: Column(array_of(values, key[1])) for key, values in by_column}
+    by_type: defaultdict[DataType, list[tuple[str, int, Value]]] = defaultdict(list)
+    for at, (_, _, shape, row) in enumerate(rows):
+        for (name, data_type), value in zip(shape.keys, row, strict=True):
+            by_type[data_type].append((name, at, value))
+    parts: list[tuple[DataType, Cells]] = []
+    for data_type, own in by_type.items():
+        names, places, values = zip(*own, strict=True)
+        each = np.arange(len(own), dtype=np.int32)
+        parts.append((data_type, Cells(tuple(map(intern, names)), np.array(places), each, array_of(values, data_type))))
+    columns = SparseColumns.of(len(rows), parts)
+    if is_sparse(columns.points, len(rows), len(columns)):
+        return columns
+    return {key: Column(column.values, column.valid) for key, column in columns.items()}

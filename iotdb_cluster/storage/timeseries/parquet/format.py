@@ -1,0 +1,461 @@
+"""The layout of flushed Parquet files: columns, types, encodings, and our data in the footer.
+
+Columns: `device` (string), `time` (UTC, in the unit of the cluster), then one for each measurement. DuckDB ignores
+upper and lower case in names, so a column gets a number as suffix if its name is not distinct. The footer says which
+measurement each column holds. TEXT is a string column, or a binary column if the file has a value that is not valid
+UTF-8.
+
+A sparse file has the same rows, but a column for each type instead. There, each row has a list of its values, each with
+the position of its measurement in the footer. So an empty cell takes no space.
+
+In a scaled file, each FLOAT and DOUBLE column is a struct with the fields `scaled` and `plain` (see `decimals.py`). The
+footer has the digits by which each row group of such a column is scaled.
+"""
+
+import json
+import operator
+import re
+import sys
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import IntEnum
+from functools import lru_cache
+from itertools import accumulate
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from iotdb_cluster.errors import MalformedInput, UnknownVersion
+from iotdb_cluster.storage.columns.arrow_arrays import ARROW, CELL_FIELDS, SCALED_FIELDS, scaled_type, time_type
+from iotdb_cluster.storage.columns.compact_ints import CompactInts
+from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.storage.timeseries.memory.deletions import buckets_of
+from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES
+from iotdb_cluster.types.buckets import BUCKETS, Buckets
+from iotdb_cluster.types.paths import name_of
+from iotdb_cluster.types.precision import GREATEST_TIME, Precision
+from iotdb_cluster.types.schema import DataType
+
+DATA_FILE_FORMAT = "iotdb-cluster sealed"
+FIXED_COLUMNS = ("device", "time")
+COMPRESSION, SCALED_COMPRESSION = "lz4", "zstd"
+_BATCH_VALUES = 8_192
+"""Parquet encodes so many values at once. With its default of 1,024, numbers take a third longer."""
+
+_KEY = "iotdb_cluster."
+FORMAT_KEY, COLUMNS_KEY, PARTS_KEY, ORIGIN_KEY = (_KEY + name for name in ("format", "columns", "parts", "origin"))
+STATISTICS_KEY, DIGITS_KEY, HOURS_KEY = (_KEY + name for name in ("statistics", "digits", "hours"))
+
+NOT_SCALED = "-"
+"""Stands for the digits of a column that has no scaled values in a row group."""
+SEGMENT_HOURS_MAX = 1 << 20
+"""No writer makes a segment with more hours. This limits the memory for a footer that lies."""
+
+_DELTA_TYPES = (DataType.INT32, DataType.INT64)
+
+Signature = tuple[tuple[str, DataType], ...]
+"""Measurements and their types, sorted by name. All devices of a file share them."""
+
+
+class FileForm(IntEnum):
+    """How a file stores its values. The number is the version in its footer."""
+
+    PLAIN = 2
+    SPARSE = 3
+    """It has a column for each type. The positions in `FileIndex.columns` only number the measurements."""
+    SCALED = 4
+
+
+class Part(NamedTuple):
+    """Consecutive rows of one device in one row group, with their first and last time."""
+
+    row_group: int
+    first_row: int
+    rows: int
+    min_time: int
+    max_time: int
+    fill: int = 0
+    """The position of its fill pattern in `FileIndex.fills`."""
+    number: int = 0
+    """Its position among the parts of the file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Parts:
+    """The parts of a file in the order of their rows, with a column for each field of `Part`."""
+
+    row_group: CompactInts
+    first_row: CompactInts
+    rows: CompactInts
+    min_time: CompactInts
+    max_time: CompactInts
+    fill: CompactInts
+
+    def listed(self, low: int, high: int) -> list[Part]:
+        """The parts from position `low` up to `high`."""
+        columns = (self.row_group, self.first_row, self.rows, self.min_time, self.max_time, self.fill)
+        return [Part._make([*[column.at(at) for column in columns], at]) for at in range(low, high)]
+
+
+class Fill:
+    """How many of a part's rows have a value of a column."""
+
+    ALL, SOME, NONE = "a", "s", "n"
+
+
+class HourSegment(NamedTuple):
+    """Where a file has the hourly statistics of some of the parts from `first_part` up to `end_part`."""
+
+    first_part: int
+    end_part: int
+    hours: int
+    offsets: Times
+    """Where the block of the rows and that of each measurement begins, and where the last one ends."""
+
+
+@dataclass(frozen=True, slots=True)
+class HourIndex:
+    """The segments with hourly statistics, in the order of their parts. Hours begin at multiples of `length`."""
+
+    length: int
+    segments: tuple[HourSegment, ...]
+
+    def segments_of(self, parts: Times) -> Iterator[tuple[int, int, int]]:
+        """The position of each segment that may have some of these ascending parts, and where they begin and end."""
+        if not len(parts):
+            return
+        least, greatest = int(parts[0]), int(parts[-1])
+        for number, segment in enumerate(self.segments):
+            if segment.first_part <= greatest and least < segment.end_part:
+                low, high = parts.searchsorted((segment.first_part, segment.end_part)).tolist()
+                if low < high:
+                    yield number, low, high
+
+
+@dataclass(frozen=True, slots=True)
+class FileIndex:
+    """Our data from the footer: where the rows of each device are, and which column holds a measurement.
+
+    It stays in memory as long as the file exists. So files share what is equal, and numbers take few bytes.
+    """
+
+    devices: tuple[str, ...]
+    """Sorted, in the order of their rows."""
+    columns: Mapping[str, tuple[int, DataType]]
+    """By measurement: the position of its column in the file, and its type."""
+    types: tuple[DataType, ...]
+    """The types of the measurements, in the order of their columns."""
+    part_starts: CompactInts
+    """The position of the first part of each device, and the number of all parts."""
+    parts: Parts
+    row_groups: tuple[int, ...]
+    """Rows of each row group."""
+    extents: Times
+    """For each row group: the position of its first part, the end of its parts, and their first and last time."""
+    fills: tuple[str, ...]
+    """Fill patterns. Each has a `Fill` for each measurement's column."""
+    bucket_rows: CompactInts
+    """The rows of each bucket."""
+    form: FileForm = FileForm.PLAIN
+    digits: tuple[str, ...] = ()
+    """For each row group of a scaled file, a character for each measurement: its digits, or `NOT_SCALED`."""
+    leaves: tuple[int, ...] = ()
+    """For each column of a scaled file, the position of its first field among Parquet's columns. Then their number."""
+    hours: HourIndex | None = None
+    statistics_rows: int | None = None
+    """Parts with at least so many rows have statistics. None for a file from before format 4."""
+    deleted: dict[int, float] = field(default_factory=dict, compare=False)
+    """About how many rows are deleted, by the numbers of the deletions. The last flush has counted them."""
+
+    @property
+    def is_sparse(self) -> bool:
+        return self.form is FileForm.SPARSE
+
+    def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
+        """The index of a scaled file with these digits."""
+        return replace(self, form=FileForm.SCALED, digits=tuple(map(sys.intern, digits)), leaves=_leaves(self.types))
+
+    @property
+    def buckets(self) -> list[int]:
+        """The buckets that have rows here."""
+        found: list[int] = np.flatnonzero(self.bucket_rows[:]).tolist()
+        return found
+
+    def lies_in(self, buckets: Buckets | None) -> bool:
+        return buckets is None or buckets.issuperset(self.buckets)
+
+    def extent_of(self, row_group: int) -> tuple[int, int, int]:
+        """How many parts a row group has, and their first and last time."""
+        low, high, first, last = self.extents[row_group].tolist()
+        return high - low, first, last
+
+    def parts_of(self, device: str) -> list[Part]:
+        """The parts of a device in order of time; empty if it has no rows here."""
+        at = bisect_left(self.devices, device)
+        if at == len(self.devices) or self.devices[at] != device:
+            return []
+        return self.parts.listed(self.part_starts.at(at), self.part_starts.at(at + 1))
+
+    def position_of(self, key: tuple[str, DataType]) -> int | None:
+        """The position of the column with the values of series of this measurement and type. None if there is none."""
+        position, data_type = self.columns.get(key[0], (0, None))
+        return position if data_type is key[1] else None
+
+    def fill_of(self, part: Part, measurement: str) -> str:
+        """The `Fill` of a measurement in a part."""
+        return self.fills[part.fill][self.columns[measurement][0] - len(FIXED_COLUMNS)]
+
+    def rows_in(self, row_group: int) -> tuple[tuple[str, ...], Times]:
+        """The devices of a row group, and the end of the rows of each."""
+        low, high = self.extents[row_group, :2].tolist()
+        first = self._device_at(low)
+        # Each device of a row group has one part there.
+        return self.devices[first : first + high - low], np.cumsum(self.parts.rows[low:high])
+
+    def first_key_of(self, row_group: int) -> tuple[str, int]:
+        """The device and time of the first row in a row group."""
+        at = int(self.extents[row_group, 0])
+        return self.devices[self._device_at(at)], self.parts.min_time.at(at)
+
+    def _device_at(self, part: int) -> int:
+        """The position of the device of a part."""
+        return int(np.searchsorted(self.part_starts[:], part, "right")) - 1
+
+    def time_ranges(self) -> list[tuple[str, int, int]]:
+        """The first and last time of each device, sorted by device."""
+        first, last, parts = self.part_starts[:-1], self.part_starts[1:] - 1, self.parts
+        return list(zip(self.devices, parts.min_time[first].tolist(), parts.max_time[last].tolist(), strict=True))
+
+
+def column_names(measurements: Sequence[str]) -> list[str]:
+    """A column name for each measurement: its own name, with a number if it would not be distinct.
+
+    Parquet's writer names a field `COLUMN.FIELD`, so a column must not have such a name either.
+    """
+    taken = {name.casefold() for name in FIXED_COLUMNS}
+    field_endings = tuple([f".{each}" for each in SCALED_FIELDS])
+    names: list[str] = []
+    for measurement in measurements:
+        own = name = name_of(measurement)
+        number = 1
+        while name.casefold() in taken or name.endswith(field_endings):
+            name, number = f"{own}_{number}", number + 1
+        taken.add(name.casefold())
+        names.append(name)
+    return names
+
+
+def columns_by_type(types: Iterable[DataType]) -> Signature:
+    """The columns of a sparse file whose measurements have these types."""
+    return tuple((data_type.name, data_type) for data_type in sorted(set(types)))
+
+
+def arrow_schema(signature: Signature, binary: frozenset[str], precision: Precision, form: FileForm) -> Any:
+    """The Arrow schema of a file. TEXT measurements in `binary` get a binary column."""
+    fields = [
+        pa.field("device", pa.dictionary(pa.int32(), pa.string()), nullable=False),
+        pa.field("time", time_type(precision), nullable=False),
+    ]
+    for name, (measurement, data_type) in zip(column_names([m for m, _ in signature]), signature, strict=True):
+        kind = pa.binary() if measurement in binary else ARROW[data_type]
+        if form is FileForm.SPARSE:
+            fields.append(pa.field(name, pa.list_(pa.struct(zip(CELL_FIELDS, (pa.int32(), kind), strict=True)))))
+        elif form is FileForm.SCALED and data_type in DECIMAL_TYPES:
+            fields.append(pa.field(name, scaled_type(data_type), nullable=False))
+        else:
+            fields.append(pa.field(name, kind))
+    return pa.schema(fields)
+
+
+def parquet_writer(sink: Any, schema: Any, signature: Signature, repeating: frozenset[str]) -> Any:
+    """A writer with page checksums, statistics and page index.
+
+    The type of a column decides its encoding. Numbers of `repeating` measurements get a dictionary, like texts.
+    """
+    encodings = {"time": "DELTA_BINARY_PACKED"}
+    dictionaries = ["device"]
+    scaled: list[str] = []
+    for column, (measurement, data_type) in zip(list(schema)[len(FIXED_COLUMNS) :], signature, strict=True):
+        name = column.name
+        if pa.types.is_list(column.type):
+            numbers, name = (f"{name}.list.element.{each}" for each in CELL_FIELDS)
+            encodings[numbers] = "DELTA_BINARY_PACKED"
+        elif pa.types.is_struct(column.type):
+            numbers, name = (f"{name}.{each}" for each in SCALED_FIELDS)
+            encodings[numbers] = "DELTA_BINARY_PACKED"
+            scaled.append(numbers)
+        if data_type is DataType.TEXT or measurement in repeating:
+            dictionaries.append(name)
+        elif data_type in _DELTA_TYPES:
+            encodings[name] = "DELTA_BINARY_PACKED"
+        else:
+            encodings[name] = "PLAIN"
+    compressions = dict.fromkeys([*encodings, *dictionaries], COMPRESSION) | dict.fromkeys(scaled, SCALED_COMPRESSION)
+    return pq.ParquetWriter(
+        sink,
+        schema,
+        compression=compressions if scaled else COMPRESSION,
+        use_dictionary=dictionaries,
+        column_encoding=encodings,
+        write_statistics=True,
+        write_page_index=True,
+        write_page_checksum=True,
+        write_batch_size=_BATCH_VALUES,
+        store_schema=False,
+    )
+
+
+def footer_texts(index: FileIndex, parts: Times, origin: Mapping[str, object]) -> dict[str, str]:
+    """Our data for the footer: all that `read_index` needs but the statistics, and the origin of the file."""
+    texts = {
+        FORMAT_KEY: f"{DATA_FILE_FORMAT} {index.form.value}",
+        COLUMNS_KEY: json.dumps([[name, int(data_type)] for name, (_, data_type) in index.columns.items()]),
+        PARTS_KEY: json.dumps({"devices": index.devices, "fills": index.fills, "parts": parts.tolist()}),
+        ORIGIN_KEY: json.dumps(dict(origin), sort_keys=True),
+    }
+    if index.form is FileForm.SCALED:
+        texts[DIGITS_KEY] = " ".join(index.digits)
+    if index.hours is not None:
+        segments = [
+            [each.first_part, each.end_part, each.hours, each.offsets.tolist()] for each in index.hours.segments
+        ]
+        texts[HOURS_KEY] = json.dumps({"length": index.hours.length, "segments": segments})
+    return texts
+
+
+def read_index(metadata: Any, file_bytes: int) -> FileIndex:
+    """Read the index from the footer of a file. Raise `MalformedInput` if it is not a data file."""
+    try:
+        texts = {key.decode(): text for key, text in (metadata.metadata or {}).items()}
+        form = _read_form(texts[FORMAT_KEY].decode())
+        row_groups = [metadata.row_group(at).num_rows for at in range(metadata.num_row_groups)]
+        signature = tuple((name, DataType(data_type)) for name, data_type in json.loads(texts[COLUMNS_KEY]))
+        index = replace(_read_parts(texts[PARTS_KEY], signature, row_groups), form=form)
+        if form is FileForm.SCALED:
+            index = index.scaled_by(_read_digits(texts[DIGITS_KEY].decode(), index))
+        if metadata.num_columns != _leaf_count(index):
+            raise MalformedInput(f"{metadata.num_columns} columns instead of {_leaf_count(index)}")
+        if STATISTICS_KEY in texts:
+            index = replace(index, statistics_rows=int(texts[STATISTICS_KEY].partition(b" ")[0]))
+        if HOURS_KEY in texts:
+            index = replace(index, hours=_read_hour_index(json.loads(texts[HOURS_KEY]), index, file_bytes))
+        return index
+    except (KeyError, ValueError, TypeError, IndexError, OverflowError, RecursionError) as error:
+        raise MalformedInput(f"the footer is not of a data file: {error!r:.200}") from error
+
+
+def _read_form(stated: str) -> FileForm:
+    version = int(stated.removeprefix(DATA_FILE_FORMAT))
+    if not min(FileForm) <= version <= max(FileForm):
+        refusal = UnknownVersion if version > max(FileForm) else MalformedInput
+        raise refusal(f"a data file of the format {stated!r}")
+    return FileForm(version)
+
+
+def _read_parts(text: bytes, signature: Signature, row_groups: Sequence[int]) -> FileIndex:
+    # The numbers are last. numpy reads them five times as fast as `json`.
+    names, _, table = text.rpartition(b', "parts": ')
+    placed = json.loads(names + b"}")
+    parts = np.fromstring(table.translate(None, b"[]}"), dtype=TIME, sep=",").reshape(-1, 6)
+    fills, numbers = tuple(map(str, placed["fills"])), parts[:, 5]
+    if any(len(fill) != len(signature) for fill in fills) or not 0 <= numbers.min() <= numbers.max() < len(fills):
+        raise MalformedInput("fill patterns that do not suit the columns or parts")
+    row_group, device, rows, first, last, _ = parts.T
+    devices = placed["devices"]
+    if not (_counts_up(row_group, len(row_groups)) and _counts_up(device, len(devices))):
+        raise MalformedInput("parts that do not suit the row groups or devices")
+    if rows.min() < 1 or (first > last).any() or np.bincount(row_group, rows).tolist() != list(row_groups):
+        raise MalformedInput("parts with impossible rows or times")
+    return make_index(devices, signature, parts, row_groups, fills)
+
+
+def _counts_up(numbers: Times, count: int) -> bool:
+    """True if the numbers are all those from 0 up to `count`, in order. Each may be repeated."""
+    steps = np.diff(numbers)
+    return bool(numbers[0] == 0 and numbers[-1] == count - 1 and ((steps == 0) | (steps == 1)).all())
+
+
+def _read_digits(text: str, index: FileIndex) -> list[str]:
+    digits = text.split(" ")
+    suitable = re.compile(f"[0-9{NOT_SCALED}]{{{len(index.types)}}}")
+    if len(digits) != len(index.row_groups) or not all(map(suitable.fullmatch, digits)):
+        raise MalformedInput("decimal digits that do not suit the columns or row groups")
+    return digits
+
+
+def _leaf_count(index: FileIndex) -> int:
+    """The number of Parquet's columns, which counts each field of a struct."""
+    if index.form is FileForm.SCALED:
+        return index.leaves[-1]
+    return len(FIXED_COLUMNS) + (len(CELL_FIELDS) * len(set(index.types)) if index.is_sparse else len(index.types))
+
+
+def _read_hour_index(found: Mapping[str, Any], index: FileIndex, file_bytes: int) -> HourIndex:
+    length, parts = operator.index(found["length"]), index.part_starts.at(len(index.devices))
+    if not 0 < length <= GREATEST_TIME:
+        raise MalformedInput("hourly statistics with an impossible length of an hour")
+    segments: list[HourSegment] = []
+    for *numbers, listed in found["segments"]:
+        first_part, end_part, hours = map(operator.index, numbers)
+        offsets = np.array([*map(operator.index, listed)], TIME)
+        has_parts = (segments[-1].end_part if segments else 0) <= first_part < end_part <= parts
+        has_blocks = len(offsets) == len(index.types) + 2 and (offsets[:-1] <= offsets[1:]).all()
+        is_in_file = offsets[0] >= 0 and offsets[-1] <= file_bytes
+        if not (has_parts and has_blocks and is_in_file and 0 < hours <= SEGMENT_HOURS_MAX):
+            raise MalformedInput("hourly statistics that do not suit the parts, columns or size of the file")
+        segments.append(HourSegment(first_part, end_part, hours, offsets))
+    return HourIndex(length, tuple(segments))
+
+
+def make_index(
+    devices: Iterable[str], signature: Signature, parts: Times, row_groups: Sequence[int], fills: Iterable[str]
+) -> FileIndex:
+    """Make an index from parts in the form of the footer: row group, device, rows, first time, last time, fill."""
+    names = _shared_names(devices)
+    columns, types = _shared_columns(signature)
+    row_group, device_of, rows, first, last, fill = parts.T
+    begins = np.searchsorted(row_group, np.arange(len(row_groups)))
+    ends = np.append(begins[1:], len(parts))
+    first_row = np.cumsum(rows) - rows
+    first_row -= first_row[begins][row_group]
+    return FileIndex(
+        devices=names,
+        columns=columns,
+        types=types,
+        part_starts=CompactInts.of(np.searchsorted(device_of, np.arange(len(names) + 1))),
+        parts=Parts(*map(CompactInts.of, (row_group, first_row, rows, first, last, fill))),
+        row_groups=tuple(row_groups),
+        extents=np.column_stack((begins, ends, np.minimum.reduceat(first, begins), np.maximum.reduceat(last, begins))),
+        fills=_shared_names(fills),
+        bucket_rows=CompactInts.of(np.bincount(buckets_of(names)[device_of], rows, BUCKETS).astype(TIME)),
+    )
+
+
+_SHARED_MAX = 64
+"""Files share their devices and columns with the files that were written or loaded shortly before."""
+
+
+def _shared_names(names: Iterable[str]) -> tuple[str, ...]:
+    """The same tuple for equal names. Tuples that differ share the names that they have in common."""
+    return _first_equal(tuple(map(sys.intern, names)))
+
+
+@lru_cache(_SHARED_MAX)
+def _first_equal(names: tuple[str, ...]) -> tuple[str, ...]:
+    return names
+
+
+@lru_cache(_SHARED_MAX)
+def _leaves(types: tuple[DataType, ...]) -> tuple[int, ...]:
+    fields = [len(SCALED_FIELDS) if data_type in DECIMAL_TYPES else 1 for data_type in types]
+    return (*range(len(FIXED_COLUMNS)), *accumulate(fields, initial=len(FIXED_COLUMNS)))
+
+
+@lru_cache(_SHARED_MAX)
+def _shared_columns(signature: Signature) -> tuple[Mapping[str, tuple[int, DataType]], tuple[DataType, ...]]:
+    """The position and type of each measurement's column, and the types alone."""
+    columns = {name: (at, data_type) for at, (name, data_type) in enumerate(signature, len(FIXED_COLUMNS))}
+    return columns, tuple([data_type for _, data_type in signature])

@@ -1,0 +1,363 @@
+"""The manifest lists the content of a group's directory. It is one file, which is always replaced as a whole.
+
+Layout: one line of JSON with format, version, CRC-32 and length of the rest, then one JSON object.
+
+Version 1 lists the series itself, and has the names and data files of format 1. `migration.py` converts it.
+"""
+
+import base64
+import json
+import zlib
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import product
+from typing import Any
+
+from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
+from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, wide_keys
+from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
+from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
+from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED, Deletion
+from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
+from iotdb_cluster.storage.timeseries.schema.tree import Series, SeriesRun, schema_of
+from iotdb_cluster.types.backlog import Backlog, Span
+from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.format_1 import old_split, respelled
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
+from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.paths import check_database, check_pattern
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement
+
+MANIFEST_FILE = "manifest"
+MANIFEST_FORMAT = "iotdb-cluster manifest"
+MANIFEST_VERSION = 2
+CHECK_BLOCK_BYTES = 1 << 20
+"""A file has a checksum for each block of this size, so that damage can be located."""
+_HEAD_MAX_BYTES = 256
+
+
+@dataclass(frozen=True, slots=True)
+class DataFile:
+    """A data file according to the manifest.
+
+    `version` orders the files of a database: at equal times, the greater one counts. `clean` is the number of the
+    last deletion that was applied before the file was written. Files with equal content have the same `digest` of 16
+    bytes, also on other nodes.
+    """
+
+    name: str
+    database: str
+    version: int
+    clean: int
+    rows: int
+    min_time: int
+    max_time: int
+    size: int
+    digest: bytes
+    block_checks: tuple[int, ...]
+
+    @property
+    def directory_path(self) -> str:
+        """Path inside the group's directory."""
+        return f"{self.database}/{self.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class DatabaseContent:
+    """One database: files sorted by version and name, and series in the order of creation.
+
+    The series are here only if the content is sent to another node; on disk they are in the schema file. Points up to
+    `expired` have expired: existing ones are deleted, and new ones are refused.
+    """
+
+    path: str
+    runs: tuple[SeriesRun, ...] = ()
+    files: tuple[DataFile, ...] = ()
+    expired: int = NOTHING_DELETED
+    device_expiry: DeviceExpiry = field(default_factory=DeviceExpiry)
+    changes: ChangedRanges = field(default_factory=ChangedRanges)
+    generation: Generation = OLD_GENERATION
+    losses: tuple[FileLoss, ...] = ()
+
+    @property
+    def widened(self) -> WidenedSeries:
+        of_device: dict[str, WideKeys] = {}
+        for run in self.runs:
+            if keys := wide_keys(run.measurements):
+                of_device |= {device: keys | of_device.get(device, keys) for device in run.devices}
+        return WidenedSeries(of_device)
+
+    @property
+    def series(self) -> tuple[Series, ...]:
+        """Sorted by device and name. Many series take seconds, so the runtime's thread uses `runs`."""
+        each = (pair for run in self.runs for pair in enumerate(product(run.devices, run.measurements), run.created))
+        ordered = sorted(each, key=lambda pair: (pair[1][0], pair[1][1].name))
+        return tuple([Series(schema_of(*series), created) for created, series in ordered])
+
+
+@dataclass(frozen=True, slots=True)
+class Manifest:
+    """The state of a data group up to the log entry `covered`. Databases are sorted by path, deletions by number.
+
+    `context` holds the owner's bytes (membership, slot states) at the same entry. The `next_` numbers were never used.
+    `schema` is the file with the series; None if `databases` has them. The files pulled for `ended_moves` are no
+    longer needed, unless they are named here.
+    """
+
+    covered: EntryId = BEFORE_FIRST
+    context: bytes = b""
+    databases: tuple[DatabaseContent, ...] = ()
+    deletions: tuple[Deletion, ...] = ()
+    next_file: int = 1
+    next_version: int = 1
+    next_deletion: int = 1
+    next_created: int = 1
+    ended_moves: tuple[int, ...] = ()
+    schema: SchemaMark | None = None
+    version: int = MANIFEST_VERSION
+    format: int = FORMAT_2
+    """A format that the cluster had reached when it was written. It is stored from format 4 on."""
+
+    @property
+    def files(self) -> tuple[DataFile, ...]:
+        return tuple(file for database in self.databases for file in database.files)
+
+    @property
+    def paths(self) -> list[str]:
+        """The paths of its files in the group's directory, including the schema file."""
+        return [*(file.directory_path for file in self.files), *([] if self.schema is None else [self.schema.name])]
+
+    def encode(self) -> bytes:
+        """Encode the manifest. Equal manifests give equal bytes."""
+        body = "".join(self._body()).encode("ascii")
+        head = {
+            "format": MANIFEST_FORMAT,
+            "version": self.version,
+            "crc32": zlib.crc32(body),
+            "bytes": len(body),
+        }
+        return json.dumps(head).encode("ascii") + b"\n" + body
+
+    @classmethod
+    def decode(cls, data: bytes) -> "Manifest":
+        """Decode the result of `encode`. Raise `UnknownVersion`, or `MalformedInput` with the offset of the damage."""
+        line, newline, body = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
+        if not newline:
+            raise MalformedInput("offset 0: not a manifest")
+        body = data[len(line) + 1 :]
+        try:
+            head = json.loads(line)
+            stated = (head["format"], head["version"], head["crc32"], head["bytes"])
+        except (ValueError, KeyError, TypeError) as error:
+            raise MalformedInput("offset 0: not a manifest") from error
+        version = stated[1]
+        if stated[0] != MANIFEST_FORMAT or type(version) is not int or version < 1:
+            raise MalformedInput("offset 0: not a manifest")
+        if version > MANIFEST_VERSION:
+            if _names_known_format(body):
+                raise MalformedInput(f"offset 0: its format has no manifests of version {version}")
+            raise UnknownVersion(f"a manifest of version {version}")
+        if stated[2:] != (zlib.crc32(body), len(body)):
+            raise MalformedInput(f"offset {len(line) + 1}: the checksum or length is wrong")
+        try:
+            return _manifest(json.loads(body), version)
+        except (ValueError, KeyError, TypeError, IndexError, RecursionError, RequestError) as error:
+            raise MalformedInput(f"offset {len(line) + 1}: {error}") from error
+
+    def _body(self) -> Iterator[str]:
+        """JSON in pieces, one for each database, so that no piece blocks other threads for long."""
+        fixed: dict[str, Any] = {
+            "covered": [self.covered.term, self.covered.index],
+            "context": base64.b64encode(self.context).decode("ascii"),
+            "next": [self.next_file, self.next_version, self.next_deletion, self.next_created],
+            "deletions": [_deletion_json(deletion) for deletion in self.deletions],
+            "ended_moves": list(self.ended_moves),
+        }
+        if self.schema is not None:
+            mark = self.schema
+            fixed["schema"] = [mark.name, mark.size, mark.crc32, mark.compact_bytes]
+        if supports(self.format, Feature.MANIFEST_FORMAT):
+            fixed["format"] = self.format
+        yield json.dumps(fixed)[:-1] + ', "storage_groups": ['
+        for number, database in enumerate(self.databases):
+            yield (",\n" if number else "\n") + json.dumps(_database_json(database, self.version))
+        yield "]}\n"
+
+
+def _names_known_format(body: bytes) -> bool:
+    """No checksum covers the version of a manifest. But a later version would come with a later format."""
+    try:
+        return _number(json.loads(body)["format"]) <= NEWEST_FORMAT
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return False
+
+
+def load_manifest(disk: Disk, directory: str) -> Manifest | None:
+    """The manifest of a group's directory, or None. Raise `Corruption` or `ReleaseTooOld`."""
+    path = f"{directory}/{MANIFEST_FILE}"
+    if not disk.exists(path):
+        return None
+    try:
+        return Manifest.decode(read_stored(disk, path))
+    except UnknownVersion as error:
+        raise release_too_old(f"{path} is {error.message}") from error
+    except MalformedInput as error:
+        raise Corruption(path, 0, error.message) from error
+
+
+def save_manifest(disk: Disk, directory: str, manifest: Manifest) -> None:
+    """Replace the manifest of a group's directory durably."""
+    disk.write_durably(f"{directory}/{MANIFEST_FILE}", manifest.encode())
+
+
+def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
+    files = [
+        [f.name, f.version, f.clean, f.rows, f.min_time, f.max_time, f.size, f.digest.hex(), list(f.block_checks)]
+        for f in database.files
+    ]
+    found: dict[str, Any] = {"path": database.path, "files": files}
+    if version == 1:
+        found["devices"] = _devices_json(database.series)
+    elif database.runs:
+        found["series"] = [series_change(database.path, *run) for run in database.runs]
+    if database.expired != NOTHING_DELETED:
+        found["expired"] = database.expired
+    if database.changes != ChangedRanges() or database.device_expiry.times:
+        found["marks"] = [*database.changes.backlog, sorted(database.device_expiry.times.items())]
+    if database.device_expiry.number:
+        found["refused"] = [database.device_expiry.number, sorted(database.device_expiry.refused.items())]
+    if database.generation != OLD_GENERATION:
+        found["generation"] = database.generation
+    if database.losses:
+        found["lost"] = [[loss.id.hex(), [[span.first, span.last] for span in loss.spans]] for loss in database.losses]
+    return found
+
+
+def _manifest(found: dict[str, Any], version: int) -> Manifest:
+    term, index = found["covered"]
+    numbers = [_number(number) for number in found["next"]]
+    databases = tuple(_database(database, version) for database in found["storage_groups"])
+    if [database.path for database in databases] != sorted({database.path for database in databases}):
+        raise ValueError("databases that are not in ascending order")
+    return Manifest(
+        covered=EntryId(_number(term), _number(index)),
+        context=base64.b64decode(found["context"], validate=True),
+        databases=databases,
+        deletions=tuple(_deletion(entry, version) for entry in found["deletions"]),
+        next_file=numbers[0],
+        next_version=numbers[1],
+        next_deletion=numbers[2],
+        next_created=numbers[3],
+        ended_moves=tuple(_number(move) for move in found.get("ended_moves", ())),
+        schema=_schema(found["schema"]) if "schema" in found else None,
+        version=version,
+        format=_number(found.get("format", FORMAT_2)),
+    )
+
+
+def _database(found: dict[str, Any], version: int) -> DatabaseContent:
+    path = _text(found["path"])
+    check_database(respelled(path) if version == 1 else path)
+    runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
+    files = tuple(_file(path, entry) for entry in found["files"])
+    changes, device_expiry = _marks(*found["marks"]) if "marks" in found else (ChangedRanges(), DeviceExpiry())
+    if "refused" in found:
+        number, refused = found["refused"]
+        device_expiry = DeviceExpiry(device_expiry.times, _path_times(refused), _number(number))
+    expired = _number(found.get("expired", NOTHING_DELETED))
+    generation = _number(found.get("generation", OLD_GENERATION))
+    losses = tuple(_loss(*entry) for entry in found.get("lost", ()))
+    return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation, losses)
+
+
+def _loss(digest: Any, spans: Any) -> FileLoss:
+    return FileLoss(bytes.fromhex(digest), tuple(Span(_number(first), _number(last)) for first, last in spans))
+
+
+def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> tuple[ChangedRanges, DeviceExpiry]:
+    """The key `marks` holds both the changed ranges and the expired times of devices."""
+    spans = [tuple(Span(_number(a), _number(b), _text(path)) for a, b, path in each) for each in (taken, waiting)]
+    return ChangedRanges(Backlog(_number(number), *spans)), DeviceExpiry(_path_times(expired))
+
+
+def _path_times(pairs: Any) -> dict[str, int]:
+    return {_text(path): _number(time) for path, time in pairs}
+
+
+def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:
+    """Version 1: for each device, `[name, type, encoding, compression, created]` of each series."""
+    devices: dict[str, list[list[Any]]] = {}
+    for each in series:
+        device, name = old_split(each.schema.path)
+        kinds = each.schema.data_type, each.schema.encoding, each.schema.compression
+        devices.setdefault(device, []).append([name, *map(int, kinds), each.created])
+    return devices
+
+
+def _runs_of_devices(devices: Any) -> tuple[SeriesRun, ...]:
+    return runs_of(
+        (_number(created), device, Measurement(_text(name), DataType(kind), Encoding(encoding), Compression(packing)))
+        for device, entries in dict(devices).items()
+        for name, kind, encoding, packing, created in entries
+    )
+
+
+def _schema(entry: list[Any]) -> SchemaMark:
+    name, size, crc32, compact_bytes = entry
+    if "/" in name or not name.startswith(SCHEMA_PREFIX):
+        raise ValueError(f"{name!r} is not the name of a schema file")
+    return SchemaMark(_text(name), _number(size), _number(crc32), _number(compact_bytes))
+
+
+def _deletion_json(deletion: Deletion) -> list[Any]:
+    entry: list[Any] = [deletion.number, deletion.path, deletion.until]
+    buckets = None if deletion.buckets is None else sorted(deletion.buckets)
+    if deletion.exceptions:
+        return [*entry, deletion.since, buckets, sorted(deletion.exceptions)]
+    if buckets is not None:
+        return [*entry, deletion.since, buckets]
+    return entry if deletion.since == LEAST_TIME else [*entry, deletion.since]
+
+
+def _deletion(entry: list[Any], version: int) -> Deletion:
+    number, path, until, *more = entry
+    check_pattern(respelled(_text(path)) if version == 1 else _text(path))
+    exceptions = frozenset(map(_text, more.pop() if len(more) == 3 else ()))
+    listed = more.pop() if len(more) == 2 else None
+    buckets = None if listed is None else frozenset(map(_number, listed))
+    (since,) = more or [LEAST_TIME]
+    return Deletion(_number(number), path, _number(until), _number(since), buckets, exceptions)
+
+
+def _file(database: str, entry: list[Any]) -> DataFile:
+    name, version, clean, rows, min_time, max_time, size, digest, checks = entry
+    if "/" in name or name.startswith("."):
+        raise ValueError(f"{name!r} is not the name of a data file")
+    return DataFile(
+        name=_text(name),
+        database=database,
+        version=_number(version),
+        clean=_number(clean),
+        rows=_number(rows),
+        min_time=_number(min_time),
+        max_time=_number(max_time),
+        size=_number(size),
+        digest=bytes.fromhex(digest),
+        block_checks=tuple(_number(check) for check in checks),
+    )
+
+
+def _number(value: object) -> int:
+    if type(value) is not int:
+        raise ValueError(f"{value!r} is not a whole number")
+    return value
+
+
+def _text(value: object) -> str:
+    if type(value) is not str:
+        raise ValueError(f"{value!r} is not a text")
+    return value

@@ -1,0 +1,98 @@
+"""Keeps data files open for the next reader, because opening one takes time for each of its columns."""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from threading import Lock
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
+from iotdb_cluster.types.disk import Disk
+
+FOOTER_FACTOR, TEXT_FACTOR = 12, 4
+"""An open file needs 12 times as much memory as its footer on disk, but only 4 times as much as our texts in it."""
+
+
+class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
+    """A file whose columns are read by position. Preparing them to be read by name would slow down each opening."""
+
+    def __init__(self, source: Any) -> None:
+        super().__init__(source, page_checksum_verification=True)
+        texts = sum(map(len, (self.metadata.metadata or {}).values()))
+        self.memory_bytes: int = FOOTER_FACTOR * (self.metadata.serialized_size - texts) + TEXT_FACTOR * texts
+
+    def _build_nested_paths(self) -> dict[str, list[int]]:
+        return {}
+
+
+class OpenedFiles:
+    """The open files of one directory that no thread is reading. Any thread may borrow one.
+
+    pyarrow's readers crash if threads share them, so each thread gets a file for itself. Above the limit, the least
+    recently used files are closed, except for the last one.
+    """
+
+    def __init__(self, disk: Disk, directory: str, limit_bytes: int, health: FileHealth) -> None:
+        self.disk = disk
+        self.directory = directory
+        self._health = health
+        self._limit = limit_bytes
+        self._lock = Lock()
+        self._idle: OrderedDict[str, list[OpenedFile]] = OrderedDict()
+        """By path in the directory, least recently used first. A file that several threads read is opened for each."""
+        self._bytes = 0
+
+    @contextmanager
+    def borrow(self, path: str, verify_footer: Callable[[], None]) -> Iterator[OpenedFile]:
+        """An open file for this thread alone. Each opening parses the footer, so `verify_footer` comes first."""
+        file = self._take(path)
+        if file is None:
+            verify_footer()
+            file = self._open(path)
+        try:
+            yield file
+        finally:
+            self._give_back(path, file)
+
+    def note_checked(self, path: str) -> None:
+        """All bytes of a file could be read and are right. From now on, it is mapped."""
+        self._health.unchecked.discard(path)
+        self.forget(path)
+
+    def note_damage(self, path: str, damage: Corruption) -> None:
+        """A file is damaged. From now on, it is not mapped."""
+        self._health.damaged[path] = damage
+        self.forget(path)
+
+    def forget(self, path: str) -> None:
+        """Close a file that will be removed. The disk keeps its content while it is open."""
+        with self._lock:
+            self._bytes -= sum(file.memory_bytes for file in self._idle.pop(path, ()))
+
+    def _open(self, path: str) -> OpenedFile:
+        """Map a file to memory, or only read it if it may have bad sectors, which would kill the process."""
+        full = f"{self.directory}/{path}"
+        if path in self._health.unchecked or path in self._health.damaged:
+            return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"))
+        return OpenedFile(pa.BufferReader(pa.py_buffer(self.disk.view(full))))
+
+    def _take(self, path: str) -> OpenedFile | None:
+        with self._lock:
+            idle = self._idle.get(path)
+            if not idle:
+                return None
+            file = idle.pop()
+            self._bytes -= file.memory_bytes
+            return file
+
+    def _give_back(self, path: str, file: OpenedFile) -> None:
+        with self._lock:
+            self._idle.setdefault(path, []).append(file)
+            self._idle.move_to_end(path)
+            self._bytes += file.memory_bytes
+            while self._bytes > self._limit and len(self._idle) > 1:
+                self._bytes -= sum(closed.memory_bytes for closed in self._idle.popitem(last=False)[1])

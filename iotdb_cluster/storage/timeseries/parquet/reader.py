@@ -1,0 +1,379 @@
+"""Reads data files: checksums, the index, and the points of a series in one part."""
+
+from collections import OrderedDict
+from collections.abc import Container, Hashable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from itertools import takewhile
+from threading import Lock
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+from zlib_ng.zlib_ng import crc32
+
+from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, UnknownVersion
+from iotdb_cluster.storage.columns.arrow_arrays import cells_from_arrow, column_from_arrow, field_from_arrow
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.frames import Column, Mask, Points
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times
+from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
+from iotdb_cluster.storage.timeseries.parquet.format import (
+    FIXED_COLUMNS,
+    NOT_SCALED,
+    STATISTICS_KEY,
+    FileForm,
+    FileIndex,
+    Fill,
+    Part,
+    columns_by_type,
+    read_index,
+)
+from iotdb_cluster.storage.timeseries.parquet.hours import Hours, read_hour_statistics, read_hours
+from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.statistics import read_table, statistics_in
+from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.schema import DataType
+
+WAY_OUT = "the node fetches it from a replica; without one, 'iotdb-cluster status' says what to do"
+_END_BYTES = 8
+"""A Parquet file ends with the length of its footer and 4 bytes that never change."""
+
+
+def verify_file(disk: Disk, path: str, file: DataFile) -> None:
+    """Compare the file at `path` with its checksums. Raise `Corruption` for the first block that differs."""
+    for _ in verified_blocks(disk, path, file):
+        pass
+
+
+def verify_footer(disk: Disk, path: str, file: DataFile) -> None:
+    """Like `verify_file`, but compare only the size, and the blocks that hold the footer."""
+    end = _bytes(disk, path, max(0, file.size - _END_BYTES), _END_BYTES) if disk.exists(path) else b""
+    footer = int.from_bytes(end[:4], "little")
+    for _ in verified_blocks(disk, path, file, max(0, file.size - _END_BYTES - footer) // CHECK_BLOCK_BYTES):
+        pass
+
+
+def verified_blocks(disk: Disk, path: str, file: DataFile, first: int = 0) -> Iterator[None]:
+    """Compare the blocks of a file with their checksums, one at each step. Raise `Corruption` if one differs.
+
+    The file is not memory-mapped, because a bad sector under a mapping would kill the process.
+    """
+    try:
+        size = disk.size(path)
+        if size != file.size:
+            raise Corruption(path, min(size, file.size), f"{size} bytes instead of {file.size}", WAY_OUT)
+        for number, expected in enumerate(file.block_checks[first:], first):
+            start = number * CHECK_BLOCK_BYTES
+            end = min(start + CHECK_BLOCK_BYTES, size)
+            if crc32(_bytes(disk, path, start, end - start)) != expected:
+                raise Corruption(path, start, f"the checksum of bytes {start} to {end} is wrong", WAY_OUT)
+            yield
+    except FileNotFoundError as error:
+        raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
+
+
+def _bytes(disk: Disk, path: str, start: int, length: int) -> bytes:
+    """Read a part of a file. A bad sector counts as damage to the file."""
+    try:
+        return read_stored(disk, path, start, length)
+    except Corruption as damage:
+        raise Corruption(path, damage.offset, damage.what, WAY_OUT) from damage
+
+
+def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
+    """The index of a file with a verified footer. Raise `Corruption` if the file does not match the manifest."""
+    path = f"{directory}/{file.directory_path}"
+    try:
+        index = read_index(pq.read_metadata(pa.BufferReader(pa.py_buffer(disk.view(path)))), file.size)
+        if sum(index.row_groups) != file.rows or int(index.parts.rows[:].sum()) != file.rows:
+            raise MalformedInput(f"its parts are not the {file.rows} rows of the manifest")
+    except FileNotFoundError as error:
+        raise Corruption(path, 0, "the file is missing", WAY_OUT) from error
+    except UnknownVersion as error:
+        raise release_too_old(f"{path} is {error.message}") from error
+    except (pa.ArrowException, OSError, MalformedInput) as error:  # pyarrow raises OSError for bad Thrift
+        raise Corruption(path, max(0, file.size - 8), str(error), WAY_OUT) from error
+    return index
+
+
+_ENTRY_BYTES = 500
+"""The memory of an entry in a cache, without the contents of its arrays."""
+
+_TIMES = FIXED_COLUMNS.index("time")
+
+COLUMNS_TOGETHER = 16
+VALUES_TOGETHER = 16_384
+"""Columns of few rows are decoded together, because each call costs as much as decoding some thousand values."""
+
+
+class ReadCache:
+    """Decoded columns of row groups, and what was computed of them. The least recently used ones are dropped first.
+
+    Any thread may use it. No lock is held while something is decoded or computed.
+    """
+
+    def __init__(self, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self._lock = Lock()
+        self._kept: OrderedDict[Hashable, tuple[Any, int]] = OrderedDict()
+        self._bytes = 0
+
+    def get(self, key: Hashable) -> Any:
+        """The cached value of this key, or None."""
+        with self._lock:
+            found = self._kept.get(key)
+            if found is None:
+                return None
+            self._kept.move_to_end(key)
+            return found[0]
+
+    def put(self, key: Hashable, value: Any, size: int) -> None:
+        """Keep a value of so many bytes, unless it alone exceeds the limit."""
+        if size > self.limit_bytes:
+            return
+        with self._lock:
+            if key in self._kept:
+                return
+            self._kept[key] = (value, size)
+            self._bytes += size
+            while self._bytes > self.limit_bytes:
+                self._bytes -= self._kept.popitem(last=False)[1][1]
+
+
+@dataclass(frozen=True, slots=True)
+class FileAccess:
+    """The open files and caches that all readers of a directory share."""
+
+    opened: OpenedFiles
+    cache: ReadCache
+    statistics: ReadCache
+
+
+class FileReader:
+    """One data file, for one thread at a time."""
+
+    def __init__(self, access: FileAccess, file: DataFile, index: FileIndex) -> None:
+        self.file = file
+        self.index = index
+        self._access = access
+        self._path = file.directory_path
+
+    def times(self, part: Part, *, keep: bool = False) -> Times:
+        """The times of a part. With `keep`, the whole column stays in the cache."""
+        return self._sliced(part, _TIMES, keep=keep).values
+
+    def column(self, part: Part, measurement: str, *, keep: bool = False) -> Column:
+        """The column of a measurement in a part. With `keep`, the whole column stays in the cache."""
+        position, data_type = self.index.columns[measurement]
+        if self.index.is_sparse:
+            column = self._sparse(part.row_group).column(measurement, data_type)
+            return column.slice(part.first_row, part.first_row + part.rows)
+        return self._sliced(part, position, keep=keep)
+
+    def is_filled(self, part: Part, measurement: str) -> bool:
+        """True if the series has a value in every row of a part."""
+        return self.index.fill_of(part, measurement) == Fill.ALL
+
+    def has_statistics(self, rows: "int | Positions") -> "bool | Mask":
+        """True for parts with these numbers of rows if they have statistics."""
+        return rows >= (self.index.statistics_rows or self.file.rows + 1)
+
+    def statistics(self, parts: Positions, measurement: str, names: Sequence[str]) -> RunStatistics:
+        """The statistics of a measurement in the parts at some positions, with the named partial aggregates."""
+        position, data_type = self.index.columns[measurement]
+        found = self._access.statistics.get((self._path, position))
+        if found is None:
+            described = np.flatnonzero(self.has_statistics(self.index.parts.rows[:]))
+            with self._parquet() as parquet:
+                text = parquet.metadata.metadata.get(STATISTICS_KEY.encode(), b"")
+                found = described, read_table(text, position - len(FIXED_COLUMNS), len(described))
+            self._access.statistics.put(
+                (self._path, position), found, _ENTRY_BYTES + described.nbytes + found[1].nbytes
+            )
+        return statistics_in(found[1], found[0].searchsorted(parts), data_type, names)
+
+    def hours(self, segment: int) -> Hours:
+        """The hours of a segment of `FileIndex.hours`. They stay cached, because each measurement needs them."""
+        index, key = self.index.hours, (self._path, "hours", segment)
+        assert index is not None
+        found: Hours | None = self._access.cache.get(key)
+        if found is None:
+            with self._noticing_damage():
+                block = self._hour_block(segment, 0)
+                found = read_hours(block, index.segments[segment], self.index.parts, index.length)
+            self._access.cache.put(key, found, _ENTRY_BYTES + sum([each.nbytes for each in found]))
+        return found
+
+    def hour_statistics(
+        self, segment: int, column: ColumnKey, names: Sequence[str], *, keep: bool
+    ) -> RunStatistics | None:
+        """The hours of a segment in which a column has points, or None. With `keep`, they stay in the cache."""
+        position = self.index.position_of(column)
+        if position is None:
+            return None
+        key = self._path, "hours", segment, position, tuple(names)
+        found: RunStatistics | None = self._access.cache.get(key)
+        if found is None:
+            hours = self.hours(segment)
+            with self._noticing_damage():
+                block = self._hour_block(segment, 1 + position - len(FIXED_COLUMNS))
+                if not block:
+                    return None
+                found = read_hour_statistics(block, hours, column[1], names)
+            if keep:
+                arrays = [found.runs, found.counts, found.first, found.last, *found.partials.values()]
+                self._access.cache.put(key, found, _ENTRY_BYTES + sum([each.nbytes for each in arrays]))
+        return found
+
+    def _hour_block(self, segment: int, number: int) -> bytes:
+        assert self.index.hours is not None
+        start, end = self.index.hours.segments[segment].offsets[number : number + 2].tolist()
+        block = _bytes(self._access.opened.disk, self._full_path, start, end - start)
+        if len(block) < end - start:
+            raise MalformedInput("the file ends within its hourly statistics")
+        return block
+
+    def points(self, part: Part, measurement: str, *, keep: bool = False) -> Points:
+        """The points of a series in a part. The times stay cached, because a query often reads several series."""
+        return self.column(part, measurement, keep=keep).present(self.times(part, keep=True))
+
+    def rows(self, row_group: int, wanted: Container[ColumnKey] | None = None) -> DeviceRows:
+        """Read a whole row group. With `wanted`, other columns may be left out."""
+        devices, ends = self.index.rows_in(row_group)
+        keys = [] if self.index.is_sparse else list(zip(self.index.columns, self.index.types, strict=True))
+        if wanted is not None:
+            keys = [key for key in keys if key in wanted]
+        times, *values = self.whole_columns(row_group, [None, *keys], keep=False)
+        columns = self._sparse(row_group) if self.index.is_sparse else dict(zip(keys, values, strict=True))
+        return DeviceRows(devices, ends.astype(ENDS), times.values, columns)
+
+    def _sparse(self, row_group: int) -> SparseColumns:
+        """All values in a row group of a sparse file. They stay cached, because a query often reads several series."""
+        found: SparseColumns | None = self._access.cache.get((self._path, row_group))
+        if found is None:
+            types, names = [of for _, of in columns_by_type(self.index.types)], tuple(self.index.columns)
+            table = self._read(row_group, [len(FIXED_COLUMNS) + leaf for leaf in range(2 * len(types))])
+            cells = {of: cells_from_arrow(lists, names, of) for of, lists in zip(types, table.columns, strict=True)}
+            found = SparseColumns(len(table), cells)
+            self._access.cache.put((self._path, row_group), found, found.size_bytes)
+        return found
+
+    def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
+        """Columns of a whole row group, or its times for None. With `keep`, they stay in the cache."""
+        if self.index.is_sparse and any(keys):
+            values, (times,) = self._sparse(row_group), self.whole_columns(row_group, [None], keep=keep)
+            return [times if key is None else values.column(*key) for key in keys]
+        positions = [_TIMES if key is None else self.index.columns[key[0]][0] for key in keys]
+        found = {at: self._access.cache.get((self._path, row_group, at)) for at in positions}
+        if missing := sorted(at for at, column in found.items() if column is None):
+            found |= self._decoded(row_group, missing, keep=keep)
+        return [found[at] for at in positions]
+
+    def _sliced(self, part: Part, position: int, *, keep: bool) -> Column:
+        """A part of a column. If that has few rows, the next ones are decoded, too: a query often reads several."""
+        column: Column | None = self._access.cache.get((self._path, part.row_group, position))
+        if column is None:
+            rows, types, end = self.index.row_groups[part.row_group], self.index.types, position + 1
+            # Series are not read in the order of the columns, so the next columns must stay in the cache for a while.
+            if position != _TIMES and 2 * 8 * rows * len(types) <= self._access.cache.limit_bytes:
+                together = types[position - len(FIXED_COLUMNS) :][: min(COLUMNS_TOGETHER, VALUES_TOGETHER // rows)]
+                end = max(end, position + len(list(takewhile(NUMBERS.__contains__, together))))
+            # After a small part of a row group, its other parts are likely to be read.
+            keep = keep or end > position + 1 or 4 * part.rows < rows
+            column = self._decoded(part.row_group, list(range(position, end)), keep=keep)[position]
+        return column.slice(part.first_row, part.first_row + part.rows)
+
+    def _decoded(self, row_group: int, positions: list[int], *, keep: bool) -> dict[int, Column]:
+        """Decode the columns at ascending positions."""
+        if self.index.form is FileForm.SCALED:
+            with self._noticing_damage():
+                found = self._unscaled(row_group, positions)
+        else:
+            arrays = zip(positions, self._read(row_group, positions).columns, strict=True)
+            found = {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
+        if keep:
+            for at, column in found.items():
+                self._access.cache.put((self._path, row_group, at), column, column.size_bytes)
+        return found
+
+    def _unscaled(self, row_group: int, positions: list[int]) -> dict[int, Column]:
+        """Decode columns of a scaled file. The field `plain` is read only if `scaled` lacks some rows."""
+        leaves, digits = self.index.leaves, NOT_SCALED * len(FIXED_COLUMNS) + self.index.digits[row_group]
+        decimals = {at: data_type for at in positions if (data_type := self._type_at(at)) in DECIMAL_TYPES}
+        # `plain` is the last field of its column.
+        first_read = [leaves[at + 1] - 1 if digits[at] == NOT_SCALED else leaves[at] for at in positions]
+        found: dict[int, Column] = {}
+        incomplete: list[int] = []
+        for at, array in zip(positions, self._read(row_group, first_read).columns, strict=True):
+            if at not in decimals:
+                found[at] = column_from_arrow(array, self._type_at(at))
+            elif digits[at] == NOT_SCALED:
+                found[at] = field_from_arrow(array, decimals[at])
+            else:
+                scaled = field_from_arrow(array, DataType.INT64)
+                found[at] = Column(unscale(scaled.values, int(digits[at]), NATIVE[decimals[at]]), scaled.valid)
+                if scaled.valid is not None:
+                    incomplete.append(at)
+        if incomplete:
+            table = self._read(row_group, [leaves[at + 1] - 1 for at in incomplete])
+            for at, array in zip(incomplete, table.columns, strict=True):
+                found[at] = with_plain(found[at], field_from_arrow(array, decimals[at]))
+        return found
+
+    def _type_at(self, position: int) -> DataType | None:
+        """The type of the column at a position. None for the times."""
+        return None if position == _TIMES else self.index.types[position - len(FIXED_COLUMNS)]
+
+    def _read(self, row_group: int, leaves: list[int]) -> Any:
+        with self._parquet() as parquet:
+            table = parquet.reader.read_row_group(row_group, column_indices=leaves, use_threads=False)
+            # The header of a page has no checksum. If it is damaged, pyarrow may skip rows without an error.
+            if len(table) != self.index.row_groups[row_group]:
+                raise MalformedInput(f"row group {row_group} of {self._path} has only {len(table)} rows")
+            return table
+
+    @contextmanager
+    def _parquet(self) -> Iterator[Any]:
+        """The opened file. Raise `FileDamaged` if it cannot be read because of damage.
+
+        Parquet's own checksums leave out the footer, and a flipped bit there can change results without an error.
+        """
+        opened = self._access.opened
+        verify = partial(verify_footer, opened.disk, self._full_path, self.file)
+        with self._noticing_damage(), opened.borrow(self._path, verify) as parquet:
+            yield parquet
+
+    @contextmanager
+    def _noticing_damage(self) -> Iterator[None]:
+        """Turn an error that comes from damage into `FileDamaged`, and note the damage, so that it is repaired."""
+        try:
+            yield
+        except (pa.ArrowException, OSError, MalformedInput, Corruption) as error:
+            damage = self._damage_behind(error)
+            if damage is None:
+                raise
+            self._access.opened.note_damage(self._path, damage)
+            raise FileDamaged(str(damage)) from damage
+
+    def _damage_behind(self, error: Exception) -> Corruption | None:
+        """The damage that caused an error. For errors of pyarrow, only checksums tell it from too little memory."""
+        try:
+            verify_file(self._access.opened.disk, self._full_path, self.file)
+        except Corruption as damage:
+            return damage
+        if isinstance(error, MalformedInput):
+            # A file that came from elsewhere may have right checksums over wrong content.
+            return Corruption(self._full_path, 0, error.message, WAY_OUT)
+        return error if isinstance(error, Corruption) else None
+
+    @property
+    def _full_path(self) -> str:
+        return f"{self._access.opened.directory}/{self._path}"

@@ -1,0 +1,88 @@
+"""Count, first and last time, sum, minimum, maximum, first and last value of each series in the large parts of a file.
+
+In the footer they are words with spaces between them. The first is the number of rows from which a part has statistics.
+Then each column has a table of 64-bit numbers, compressed by zlib, in Base64. It has a row for each of the eight
+statistics, and a column for each such part. Sums and decimal values are the bits of a double. TEXT has no values here.
+"""
+
+import base64
+import zlib
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics
+from iotdb_cluster.storage.columns.values import NATIVE
+from iotdb_cluster.storage.timeseries.parquet.format import Signature
+from iotdb_cluster.types.schema import DataType
+
+Table = NDArray[np.int64]
+
+_NUMBER = np.dtype("<i8")
+_ROWS = 3 + len(PARTIALS)
+
+
+class StatisticsWriter:
+    """Collects the statistics of the parts with at least `least_rows` rows. For fewer, they would cost too much."""
+
+    def __init__(self, signature: Signature, least_rows: int) -> None:
+        self._signature = signature
+        self.least_rows = least_rows
+        self._tables: list[Table] = []
+
+    def add(self, rows: DeviceRows) -> None:
+        is_large: Mask = rows.counts >= self.least_rows
+        if not is_large.any():
+            return
+        ends = rows.ends[is_large].astype(np.int64)
+        runs = Runs(ends - rows.counts[is_large], ends)
+        tables = np.zeros((len(self._signature), _ROWS, len(ends)), _NUMBER)
+        for key, table in zip(self._signature, tables, strict=True):
+            column = rows.columns.get(key)
+            if column is not None and (column.valid is None or column.valid.any()):
+                found = runs.statistics(rows.times, column, () if key[1] is DataType.TEXT else PARTIALS)
+                numbers = [found.counts, found.first, found.last, *map(_as_numbers, found.partials.values())]
+                table[: len(numbers), found.runs] = numbers
+        self._tables.append(tables)
+
+    def text(self) -> str:
+        """The text for the footer."""
+        tables = np.concatenate(self._tables, axis=2) if self._tables else ()
+        words = [base64.b64encode(zlib.compress(table.tobytes(), 2)).decode() for table in tables]
+        return " ".join([str(self.least_rows), *words])
+
+
+def _as_numbers(values: NDArray[np.generic]) -> Table:
+    return values.astype(np.float64).view(np.int64) if values.dtype.kind == "f" else values.astype(np.int64)
+
+
+def read_table(text: bytes, column: int, parts: int) -> Table:
+    """The table of the measurement at a position, for so many parts. Raise `MalformedInput` if it is damaged."""
+    try:
+        stream = zlib.decompressobj()
+        data = stream.decompress(base64.b64decode(text.split()[1 + column]), 8 * _ROWS * parts + 1)
+        if not stream.eof:  # The checksum is at the end.
+            raise ValueError("a table has no end")
+        return np.frombuffer(data, _NUMBER).reshape(_ROWS, parts)
+    except (IndexError, ValueError, zlib.error) as error:
+        raise MalformedInput(f"the statistics of a data file cannot be read: {error}") from error
+
+
+def statistics_in(table: Table, places: Positions, data_type: DataType, names: Sequence[str]) -> RunStatistics:
+    """The statistics at some places of a table, with the named partial aggregates."""
+    (filled,) = table[0, places].nonzero()
+    counts, first, last, *numbers = table[:, places[filled]]
+    partials: Mapping[str, NDArray[np.generic]] = {
+        name: _as_values(numbers[PARTIALS.index(name)], DataType.DOUBLE if name == "sum" else data_type)
+        for name in names
+    }
+    return RunStatistics(filled, counts, first, last, partials)
+
+
+def _as_values(numbers: Table, data_type: DataType) -> NDArray[np.generic]:
+    native = NATIVE[data_type]
+    return (numbers.view("<f8") if native.kind == "f" else numbers).astype(native, copy=False)

@@ -1,0 +1,428 @@
+"""Writes sorted rows of devices to a data file, which is a durable Parquet file."""
+
+import hashlib
+import io
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+from zlib_ng.zlib_ng import crc32
+
+from iotdb_cluster.storage.columns.arrow_arrays import (
+    NotUtf8,
+    cells_to_arrow,
+    column_to_arrow,
+    devices_to_arrow,
+    scaled_to_arrow,
+    times_to_arrow,
+)
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Ends, joined
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.sparse import Cells, SparseColumns, cells_of, is_sparse
+from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
+from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, digits_for, distinct_if_few, split
+from iotdb_cluster.storage.timeseries.parquet.format import (
+    NOT_SCALED,
+    STATISTICS_KEY,
+    FileForm,
+    FileIndex,
+    Fill,
+    HourIndex,
+    HourSegment,
+    Signature,
+    arrow_schema,
+    columns_by_type,
+    footer_texts,
+    make_index,
+    parquet_writer,
+)
+from iotdb_cluster.storage.timeseries.parquet.hours import HoursWriter
+from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, DataFile
+from iotdb_cluster.storage.timeseries.parquet.statistics import StatisticsWriter
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.schema import DataType
+
+TEMPORARY_SUFFIX = ".tmp"
+_GROUP_MAX_BYTES = 64 * 1024 * 1024
+_BUFFER_BYTES = 1024 * 1024
+_NO_PART_ROWS = 1 << 30
+"""No part has so many rows. So a sparse file has no statistics, which could outweigh its points."""
+SPARSE_GROUP_BYTES = 4 * 1024 * 1024
+"""The memory of a row group of a sparse file: about 100,000 numbers. A reader of one series decodes them all."""
+
+
+@dataclass(frozen=True, slots=True)
+class FilePlan:
+    """The name, version and columns of a file to be written."""
+
+    directory: str
+    database: str
+    name: str
+    version: int
+    clean: int
+    signature: Signature
+    precision: Precision
+    origin: Mapping[str, object]
+    format: int = FORMAT_2
+    """The format of the cluster. The file has nothing of a later one."""
+    thresholds: StoreSettings = field(default_factory=StoreSettings)
+    """They say from which size on the file has statistics and scaled decimals."""
+    before_write: Callable[[int], None] = lambda size: None
+    """Gets the size of each write to the disk. It may raise to give the file up."""
+
+    @property
+    def path(self) -> str:
+        return f"{self.directory}/{self.database}/{self.name}"
+
+
+SortedRows = Callable[[], Iterable[DeviceRows]]
+"""Returns rows sorted by device and time, each time once. May be called several times."""
+
+
+class _BinaryNeeded(Exception):
+    """A column has a text that is not valid UTF-8. The argument is its name."""
+
+
+class _MayBeSparse(Exception):
+    """The rows so far are sparse."""
+
+
+class Checksums:
+    """The size of a file and the CRC-32 of each of its blocks, computed piece by piece."""
+
+    def __init__(self) -> None:
+        self._blocks: list[int] = []
+        self.size = 0
+
+    def add(self, data: bytes | memoryview) -> None:
+        view = memoryview(data)
+        while view:
+            filled = self.size % CHECK_BLOCK_BYTES
+            piece = view[: CHECK_BLOCK_BYTES - filled]
+            if filled:
+                self._blocks[-1] = crc32(piece, self._blocks[-1])
+            else:
+                self._blocks.append(crc32(piece))
+            self.size += len(piece)
+            view = view[len(piece) :]
+
+    @property
+    def blocks(self) -> tuple[int, ...]:
+        return tuple(self._blocks)
+
+
+def row_groups(ends: Ends, row_target: int) -> Iterator[tuple[int, int]]:
+    """Divide rows into row groups. `ends` holds the end of each device's rows.
+
+    Small devices share a row group, and large ones are split. A device that would cross a border begins in the next row
+    group, unless the current one would be nearly empty.
+    """
+    low, total = 0, int(ends[-1]) if len(ends) else 0
+    while low < total:
+        high = min(low + row_target, total)
+        if high < total:
+            whole = int(np.searchsorted(ends, high, "right"))
+            border = int(ends[whole - 1]) if whole else 0
+            if border - low >= max(1, row_target // 4):
+                high = border
+        yield low, high
+        low = high
+
+
+def write_data_file(disk: Disk, plan: FilePlan, rows: SortedRows) -> tuple[DataFile, FileIndex] | None:
+    """Write a file and make it durable. Without rows, write no file and return None.
+
+    Each piece becomes a row group, unless the rows are sparse as a whole. They are counted only if the first ones are.
+
+    If the disk fails, raise `StorageFailure`. The incomplete file keeps its temporary name.
+    """
+    binary: frozenset[str] = frozenset()
+    is_written_sparse = False
+    may_turn_sparse = supports(plan.format, Feature.SPARSE_FILES)
+    while True:
+        try:
+            if is_written_sparse:
+                return _SparseWriter(disk, plan, binary).run(_gathered(rows()), only_if_dense=False)
+            return _Writer(disk, plan, binary).run(rows(), only_if_dense=may_turn_sparse)
+        except _MayBeSparse:
+            points, count = np.sum([(piece.points, len(piece)) for piece in rows()], axis=0).tolist()
+            is_written_sparse = is_sparse(points, count, len(plan.signature))
+            may_turn_sparse = False
+            # The columns of the two layouts have different names.
+            binary = frozenset()
+        except _BinaryNeeded as error:
+            binary = binary.union(error.args)
+
+
+def _gathered(pieces: Iterable[DeviceRows]) -> Iterator[DeviceRows]:
+    """Join pieces to the row groups of a sparse file."""
+    waiting: list[DeviceRows] = []
+    size = 0
+    for piece in pieces:
+        waiting.append(piece)
+        size += piece.size_bytes
+        if size >= SPARSE_GROUP_BYTES:
+            yield joined(waiting)
+            waiting, size = [], 0
+    if waiting:
+        yield joined(waiting)
+
+
+class _Sink(io.BytesIO):
+    """The file object for pyarrow. It collects the bytes of one row group."""
+
+    _taken = 0
+
+    def tell(self) -> int:
+        return self._taken + super().tell()
+
+    def taken(self) -> bytes:
+        data = self.getvalue()
+        self._taken += len(data)
+        self.truncate(self.seek(0))
+        return data
+
+
+class _Writer:
+    """One attempt to write a file."""
+
+    IS_SPARSE = False
+
+    def __init__(self, disk: Disk, plan: FilePlan, binary: frozenset[str]) -> None:
+        self._disk = disk
+        self._plan = plan
+        self._binary = binary
+        self._stored = columns_by_type(of for _, of in plan.signature) if self.IS_SPARSE else plan.signature
+        self._form = FileForm.SPARSE if self.IS_SPARSE else FileForm.PLAIN
+        self._schema: Any = None
+        self._sink = _Sink()
+        # pyarrow writes hundreds of small pieces. Without a buffer, it would wait for the interpreter lock for each.
+        self._buffer = pa.BufferedOutputStream(pa.PythonFile(self._sink, "w"), _BUFFER_BYTES)
+        self._parquet: Any = None
+        self._file: Any = None
+        self._checks = Checksums()
+        self._devices: list[str] = []
+        self._parts: list[Times] = []
+        self._fills: dict[str, int] = {}
+        self._groups: list[int] = []
+        self._digits: list[str] = []
+        self._part_count = 0
+        thresholds = plan.thresholds
+        least_rows = _NO_PART_ROWS if self.IS_SPARSE else thresholds.statistics_rows
+        self._statistics = StatisticsWriter(plan.signature, least_rows)
+        self._has_hours = supports(plan.format, Feature.HOURLY_STATISTICS) and not self.IS_SPARSE
+        hour = max(1, plan.precision.per_day // thresholds.hours_per_day)
+        self._hours = HoursWriter(plan.signature, hour, thresholds.hour_points)
+        self._segments: list[HourSegment] = []
+
+    def run(self, pieces: Iterable[DeviceRows], *, only_if_dense: bool) -> tuple[DataFile, FileIndex] | None:
+        points = rows = 0
+        try:
+            for piece in pieces:
+                points, rows = points + piece.points, rows + len(piece)
+                if only_if_dense and is_sparse(points, rows, len(self._plan.signature)):
+                    raise _MayBeSparse
+                most = self._most_rows(piece)
+                for low in range(0, len(piece), most):
+                    self._write(piece.slice(low, min(low + most, len(piece))))
+                del piece  # frees its rows before the next ones are read
+            return None if self._parquet is None else self._finish()
+        finally:
+            if self._file is not None:
+                self._file.close()
+
+    @staticmethod
+    def _most_rows(piece: DeviceRows) -> int:
+        """The greatest number of rows in one row group. Long texts reduce it."""
+        if isinstance(piece.columns, SparseColumns) and DataType.TEXT in piece.columns.cells:
+            texts = piece.columns.cells[DataType.TEXT]
+            widest = int(np.bincount(texts.rows, list(map(len, texts.values))).max(initial=0))
+        else:
+            widest = sum(max(map(len, piece.columns[key].values)) for key in piece.columns if key[1] is DataType.TEXT)
+        return max(1, _GROUP_MAX_BYTES // max(1, widest))
+
+    def _open(self, first: DeviceRows) -> None:
+        """Begin the file. Its first row group decides the form and the encodings."""
+        plan = self._plan
+        may_scale = supports(plan.format, Feature.SCALED_DECIMALS) and not self.IS_SPARSE
+        has_decimals = any(data_type in DECIMAL_TYPES for _, data_type in plan.signature)
+        if may_scale and has_decimals and len(first) >= plan.thresholds.scaled_rows:
+            self._form = FileForm.SCALED
+        self._schema = arrow_schema(self._stored, self._binary, plan.precision, self._form)
+        path = plan.path + TEMPORARY_SUFFIX
+        self._file = self._disk.append(path, truncate_to=0) if self._disk.exists(path) else self._disk.append(path)
+        self._parquet = parquet_writer(self._buffer, self._schema, self._stored, self._repeating(first))
+
+    def _write(self, rows: DeviceRows) -> None:
+        """Write one row group."""
+        if self._parquet is None:
+            self._open(rows)
+        if self._devices and self._devices[-1] == rows.devices[0]:
+            self._devices.pop()
+        first = len(self._devices)
+        self._devices += rows.devices
+        points = self._points_of(rows)
+        self._parts.append(self._parts_of(rows, first, points))
+        self._groups.append(len(rows))
+        self._statistics.add(rows)
+        if self._has_hours:
+            self._hours.add(rows, self._part_count, _points_per_series(rows, points))
+        self._part_count += len(rows.devices)
+        at = np.repeat(np.arange(len(rows.devices), dtype=np.int32), rows.counts)
+        fixed = [devices_to_arrow(rows.devices, at), times_to_arrow(rows.times, self._plan.precision)]
+        table = pa.Table.from_arrays([*fixed, *self._arrays(rows)], schema=self._schema)
+        self._parquet.write_table(table, row_group_size=len(rows))
+        if self._hours.is_full:
+            self._write_hours()
+        self._drain()
+
+    def _arrays(self, rows: DeviceRows) -> list[Any]:
+        """The columns of the measurements in a row group. Notes the digits of those that are scaled."""
+        arrays: list[Any] = []
+        all_digits = [NOT_SCALED] * len(self._stored)
+        for at, key in enumerate(self._stored):
+            if self._form is FileForm.SCALED and key[1] in DECIMAL_TYPES:
+                column = _column_of(rows, key)
+                digits = digits_for(column)
+                arrays.append(scaled_to_arrow(*split(column, digits), key[1]))
+                if digits is not None:
+                    all_digits[at] = str(digits)
+                continue
+            try:
+                arrays.append(self._array(rows, key, binary=key[0] in self._binary))
+            except NotUtf8:
+                raise _BinaryNeeded(key[0]) from None
+        self._digits.append("".join(all_digits))
+        return arrays
+
+    def _write_hours(self) -> None:
+        """Write a segment after the last row group. Parquet's writer asks the same stream for its position."""
+        segment, data = self._hours.take_segment(self._buffer.tell())
+        self._buffer.write(data)
+        self._segments.append(segment)
+
+    def _parts_of(self, rows: DeviceRows, first: int, points: Positions | None) -> Times:
+        """One part for each device: row group, device, rows, first time, last time, fill."""
+        ends, counts = rows.ends, rows.counts
+        begins = ends - counts
+        parts = np.empty((len(ends), 6), TIME)
+        parts[:, 0] = len(self._groups)
+        parts[:, 1] = np.arange(first, first + len(ends))
+        parts[:, 2] = counts
+        parts[:, 3], parts[:, 4] = rows.times[begins], rows.times[ends - 1]
+        parts[:, 5] = self._fill_of(rows, points)
+        return parts
+
+    def _points_of(self, rows: DeviceRows) -> Positions | None:
+        """The points of each measurement and device. None if each row has all measurements."""
+        if rows.points == len(rows) * len(self._plan.signature):
+            return None
+        bounds = np.append(0, rows.ends)
+        before = np.zeros((len(self._plan.signature), len(bounds)), np.int32)
+        for at, column in enumerate(map(rows.columns.get, self._plan.signature)):
+            if column is not None:
+                before[at] = column.values_before(bounds)
+        points: Positions = np.diff(before)
+        return points
+
+    def _fill_of(self, rows: DeviceRows, points: Positions | None) -> int | list[int]:
+        """The position of each device's fill pattern."""
+        if points is None:
+            return self._fills.setdefault(Fill.ALL * len(self._plan.signature), len(self._fills))
+        fills = np.select([points == 0, points < rows.counts], [ord(Fill.NONE), ord(Fill.SOME)], ord(Fill.ALL))
+        return [self._fills.setdefault(each.tobytes().decode(), len(self._fills)) for each in fills.T.astype(np.uint8)]
+
+    def _repeating(self, rows: DeviceRows) -> frozenset[str]:
+        """The columns that get a dictionary."""
+        return frozenset(key[0] for key, column in rows.columns.items() if _repeats(key[1], column.values))
+
+    def _array(self, rows: DeviceRows, key: ColumnKey, *, binary: bool) -> Any:
+        return column_to_arrow(_column_of(rows, key), key[1], binary=binary)
+
+    def _drain(self) -> None:
+        self._buffer.flush()
+        data = self._sink.taken()
+        self._plan.before_write(len(data))
+        self._checks.add(data)
+        self._file.write(data)
+
+    def _finish(self) -> tuple[DataFile, FileIndex]:
+        plan = self._plan
+        parts, fills = np.concatenate(self._parts), tuple(self._fills)
+        index = replace(make_index(self._devices, plan.signature, parts, self._groups, fills), form=self._form)
+        if self._form is FileForm.SCALED:
+            index = index.scaled_by(self._digits)
+        # The heads of its blocks would outweigh a segment of a few rows.
+        if self._hours.rows >= plan.thresholds.statistics_rows:
+            self._write_hours()
+        if self._segments:
+            index = replace(index, hours=HourIndex(self._hours.length, tuple(self._segments)))
+        self._parquet.add_key_value_metadata(footer_texts(index, parts, plan.origin))
+        if supports(plan.format, Feature.FILE_STATISTICS):
+            self._parquet.add_key_value_metadata({STATISTICS_KEY: self._statistics.text()})
+            index = replace(index, statistics_rows=self._statistics.least_rows)
+        self._parquet.close()
+        self._drain()
+        self._file.sync()
+        self._file.close()
+        self._disk.rename(plan.path + TEMPORARY_SUFFIX, plan.path)
+        rows, first, last = sum(self._groups), int(parts[:, 3].min()), int(parts[:, 4].max())
+        checks = self._checks
+        # A hash of the whole file would take half as long as the rest of its flushing.
+        content = repr((rows, first, last, checks.size, checks.blocks)).encode()
+        flushed = DataFile(
+            name=plan.name,
+            database=plan.database,
+            version=plan.version,
+            clean=plan.clean,
+            rows=rows,
+            min_time=first,
+            max_time=last,
+            size=checks.size,
+            digest=hashlib.md5(content, usedforsecurity=False).digest(),
+            block_checks=checks.blocks,
+        )
+        return flushed, index
+
+
+class _SparseWriter(_Writer):
+    """One attempt to write a file with a column for each type."""
+
+    IS_SPARSE = True
+
+    def _repeating(self, rows: DeviceRows) -> frozenset[str]:
+        return frozenset(of.name for of, cells in cells_of(rows.columns, len(rows)) if _repeats(of, cells.values))
+
+    def _array(self, rows: DeviceRows, key: ColumnKey, *, binary: bool) -> Any:
+        data_type = key[1]
+        none = Cells((), np.empty(0, np.intp), np.empty(0, np.int32), blank(0, data_type))
+        cells = dict(cells_of(rows.columns, len(rows))).get(data_type, none)
+        places = {name: at for at, (name, of) in enumerate(self._plan.signature) if of is data_type}
+        return cells_to_arrow(replace(cells, columns=cells.columns_in(places)), len(rows), data_type, binary=binary)
+
+
+def _column_of(rows: DeviceRows, key: ColumnKey) -> Column:
+    """A column of some rows, with a cell for each row. It is empty if the rows lack it."""
+    column = rows.columns.get(key)
+    if column is None:
+        return Column(blank(len(rows), key[1]), np.zeros(len(rows), np.bool_))
+    return Column(column.values, column.valid)
+
+
+def _points_per_series(rows: DeviceRows, points: Positions | None) -> Positions:
+    """For each device, the average points of the series that have some. `points` is the result of `_points_of`."""
+    if points is None:
+        return rows.counts.astype(np.int64)
+    average: Positions = points.sum(axis=0) // np.maximum(1, np.count_nonzero(points, axis=0))
+    return average
+
+
+def _repeats(data_type: DataType, values: Values) -> bool:
+    """True for decimal numbers with few different values, such as those of simple sensors."""
+    return data_type in DECIMAL_TYPES and distinct_if_few(values) is not None

@@ -1,0 +1,307 @@
+"""Files and blocks in memory as sources of chunks: rows of many devices that are read together."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Hashable, Iterator, Sequence
+from functools import cached_property
+from itertools import pairwise, repeat
+from operator import eq
+from typing import Literal, NamedTuple, Protocol
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.sparse import SparseColumns
+from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank, native
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WidenedSeries
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
+from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.schema import DataType
+
+SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)
+"""The columns of a table of parts. A part is a run of rows of one device: where it is, and its first and last time.
+
+`NUMBER` is its position among the parts of its source. `WHOLE` is 1 if all its points count, and 0 if not.
+"""
+
+NO_PARTS = np.empty((0, 9), np.int64)
+
+FEW_RANGES = 128
+"""Up to this number, a binary search in each range is faster than numpy's steps for all of them."""
+
+
+class Bounds(NamedTuple):
+    """Limits for the values of a column in some parts. A part that is neither unknown nor listed has no value."""
+
+    is_unknown: Mask
+    places: Positions
+    """The positions of the parts whose values lie from `least` to `greatest`."""
+    least: Values
+    greatest: Values
+
+
+class Source(Protocol):
+    """A file, or a block in memory. Its rows lie in chunks, sorted by device and time."""
+
+    clean: int
+    """The number of the last deletion that was applied to the rows."""
+    min_time: int
+    max_time: int
+
+    def parts_of(self, devices: tuple[str, ...]) -> Positions:
+        """The parts of these sorted devices, sorted by chunk. `DEVICE` is the position among the devices."""
+
+    def times(self, chunk: int) -> Times:
+        """The times of all rows of a chunk."""
+
+    def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
+        """All rows of some columns of a chunk. None for a column that the source does not have.
+
+        With `keep`, decoded columns stay in the cache.
+        """
+
+    def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
+        """True if it is known, without reading, that all rows of these parts have a value of a column."""
+
+    def rows(self, chunk: int) -> int:
+        """The number of rows that must be decoded to read a chunk."""
+
+    def key_of(self, chunk: "Chunk") -> Hashable:
+        """The key for results over all rows of a chunk. None if some rows do not count, or if they may change."""
+
+
+class FileSource:
+    """A data file. Its chunks are row groups."""
+
+    def __init__(self, access: FileAccess, file: DataFile, index: FileIndex) -> None:
+        self._reader = FileReader(access, file, index)
+        self.clean, self.min_time, self.max_time = file.clean, file.min_time, file.max_time
+        self.has_statistics = self._reader.has_statistics
+
+    @property
+    def reader(self) -> FileReader:
+        """For what only files have, such as hourly statistics."""
+        return self._reader
+
+    def parts_of(self, devices: tuple[str, ...]) -> Positions:
+        index = self._reader.index
+        starts, parts = index.part_starts, index.parts
+        if devices == index.devices:
+            found, device = np.arange(starts.at(len(devices))), np.repeat(np.arange(len(devices)), np.diff(starts[:]))
+        else:
+            own, wanted = _common(index.devices, devices)
+            if not len(own):
+                return NO_PARTS
+            firsts = starts[own]
+            counts = starts[own + 1] - firsts
+            found, device = ranges(firsts, counts), wanted.repeat(counts)
+        begins = parts.first_row[found]
+        return np.column_stack((
+            np.zeros(len(device), np.int64),
+            parts.row_group[found],
+            device,
+            begins,
+            begins + parts.rows[found],
+            found,
+            np.ones(len(device), np.int64),
+            parts.min_time[found],
+            parts.max_time[found],
+        ))  # fmt: skip
+
+    def times(self, chunk: int) -> Times:
+        return self._reader.whole_columns(chunk, [None], keep=True)[0].values
+
+    def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
+        here = [key for key in keys if self._reader.index.position_of(key) is not None]
+        found = dict(zip(here, self._reader.whole_columns(chunk, here, keep=keep), strict=True))
+        return [found.get(key) for key in keys]
+
+    def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
+        return self._fills(parts, key) <= {Fill.ALL}
+
+    def is_empty(self, parts: Positions, key: ColumnKey) -> bool:
+        """True if no row of these parts has a value of a column."""
+        return self._fills(parts, key) <= {Fill.NONE}
+
+    def _fills(self, parts: Positions, key: ColumnKey) -> set[str]:
+        index = self._reader.index
+        position = index.position_of(key)
+        if position is None:
+            return {Fill.NONE}
+        patterns = {0} if len(index.fills) == 1 else set(index.parts.fill[parts[:, NUMBER]].tolist())
+        return {index.fills[pattern][position - len(FIXED_COLUMNS)] for pattern in patterns}
+
+    def rows(self, chunk: int) -> int:
+        return self._reader.index.row_groups[chunk]
+
+    def key_of(self, chunk: "Chunk") -> Hashable:
+        if len(chunk.parts) < self._reader.index.extent_of(chunk.number)[0] or not chunk.parts[:, WHOLE].all():
+            return None
+        return self._reader.file.directory_path, chunk.number
+
+    def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
+        """The statistics of a column in parts that have some. None if the file does not have the column."""
+        has_column = self._reader.index.position_of(key) is not None
+        return self._reader.statistics(parts[:, NUMBER], key[0], names) if has_column else None
+
+    def bounds(self, parts: Positions, key: ColumnKey) -> Bounds:
+        """What is known of the values of a column in some parts, without decoding them."""
+        no_values = blank(0, key[1])
+        is_empty = self.is_empty(parts, key)
+        if is_empty or key[1] is DataType.TEXT:
+            return Bounds(np.full(len(parts), not is_empty), np.empty(0, np.int64), no_values, no_values)
+        is_unknown = ~np.asarray(self.has_statistics(self._reader.index.parts.rows[parts[:, NUMBER]]))
+        (described,) = (~is_unknown).nonzero()
+        found = [(described[:0], no_values, no_values)]
+        if len(described):
+            own = self._reader.statistics(parts[described, NUMBER], key[0], ("least", "greatest"))
+            found.append((described[own.runs], own.partials["least"], own.partials["greatest"]))
+        return Bounds(is_unknown, *map(np.concatenate, zip(*found, strict=True)))
+
+
+class BlockSource:
+    """A block in memory. It is its only chunk."""
+
+    def __init__(self, block: MemoryBlock, widened: WidenedSeries = NONE_WIDENED) -> None:
+        self._stored = block.rows
+        self._widened = widened
+        self.clean = block.clean
+        self._index = block.index
+        self.is_sorted = not self._index.unsorted
+        self.min_time, self.max_time = self._index.min_time, self._index.max_time
+
+    @cached_property
+    def block(self) -> DeviceRows:
+        """The rows in the present types of their series. Only a query that reads their values pays for that."""
+        return self._widened.convert(self._stored)
+
+    @cached_property
+    def _times(self) -> Times:
+        return self._stored.times.astype(TIME, copy=False)
+
+    def parts_of(self, devices: tuple[str, ...]) -> Positions:
+        own, wanted = _common(self._stored.devices, devices)
+        parts = np.zeros((len(own), NO_PARTS.shape[1]), np.int64)
+        parts[:, DEVICE] = wanted
+        parts[:, END] = self._stored.ends[own]
+        parts[:, BEGIN] = parts[:, END] - self._stored.counts[own]
+        parts[:, NUMBER] = own
+        parts[:, WHOLE] = 1
+        parts[:, FIRST] = self._index.first[own]
+        parts[:, LAST] = self._index.last[own]
+        return parts
+
+    def unsorted(self, devices: tuple[str, ...]) -> Positions:
+        """The positions of the devices whose rows are not in order."""
+        return _common(self._index.unsorted, devices)[1] if self._index.unsorted else np.empty(0, np.int64)
+
+    def times(self, chunk: int) -> Times:
+        return self._times
+
+    def columns(self, chunk: int, keys: Sequence[ColumnKey], *, keep: bool) -> list[Column | None]:
+        found = [self.block.columns.get(key) for key in keys]
+        if isinstance(self.block.columns, SparseColumns):
+            return found
+        return [
+            None if column is None else Column(native(column.values, key[1]), column.valid)
+            for key, column in zip(keys, found, strict=True)
+        ]
+
+    def is_filled(self, parts: Positions, key: ColumnKey) -> bool:
+        column = self.block.columns.get(key)
+        return column is not None and column.valid is None
+
+    def rows(self, chunk: int) -> int:
+        return 0
+
+    def key_of(self, chunk: "Chunk") -> Hashable:
+        return None
+
+
+@value
+class Chunk:
+    """Parts of some devices in one chunk of a source."""
+
+    source: Source
+    number: int
+    parts: Positions
+
+    def rows_between(self, first: int | Times, last: int | Times) -> tuple[Positions, Positions]:
+        """Where the rows of each part from its time `first` to `last` begin and end."""
+        times = self.source.times(self.number)
+        begins, ends = self.parts[:, BEGIN].copy(), self.parts[:, END].copy()
+        # A range of times mostly cuts a chunk on one side at most.
+        if (times[begins] < first).any():
+            begins = searched(times, begins, ends, first, "left")
+        if (times[ends - 1] > last).any():
+            ends = searched(times, begins, ends, last, "right")
+        return begins, ends
+
+
+def chunks_of(parts: Positions, sources: Sequence[Source], columns: int = 2) -> Iterator[Chunk]:
+    """Divide a table of parts where the source or the chunk changes. With 1 for `columns`, only the source counts."""
+    if len(parts):
+        numbers = parts[:, SOURCE] if columns == 1 else parts[:, SOURCE] << 32 | parts[:, CHUNK]
+        changes = (numbers[1:] != numbers[:-1]).nonzero()[0] + 1
+        for begin, end in pairwise([0, *changes.tolist(), len(parts)]):
+            yield Chunk(sources[parts.item(begin, SOURCE)], parts.item(begin, CHUNK), parts[begin:end])
+
+
+def between(parts: Positions, first: int | Times, last: int | Times) -> Positions:
+    """A copy of some parts with only the times from `first` to `last`. Those that lose times are no longer whole."""
+    firsts = np.maximum(parts[:, FIRST], first)
+    lasts = np.minimum(parts[:, LAST], last)
+    (kept,) = (firsts <= lasts).nonzero()
+    found = parts.take(kept, axis=0)
+    firsts, lasts = firsts[kept], lasts[kept]
+    found[:, WHOLE] &= (firsts == found[:, FIRST]) & (lasts == found[:, LAST])
+    found[:, FIRST], found[:, LAST] = firsts, lasts
+    return found
+
+
+def _common(own: tuple[str, ...], wanted: tuple[str, ...]) -> tuple[Positions, Positions]:
+    """The positions of common devices in both sorted lists."""
+    if own == wanted:
+        every = np.arange(len(own))
+        return every, every
+    if len(own) < len(wanted):
+        wanted_at, own_at = _common(wanted, own)
+        return own_at, wanted_at
+    if wanted and own[(low := bisect_left(own, wanted[0])) : low + len(wanted)] == wanted:
+        return np.arange(low, low + len(wanted)), np.arange(len(wanted))
+    nearest = np.fromiter(map(bisect_left, repeat(own), wanted, repeat(0), repeat(len(own) - 1)), np.int64, len(wanted))
+    is_there = np.fromiter(map(eq, map(own.__getitem__, nearest.tolist()), wanted), np.bool_, len(wanted))
+    return nearest[is_there], np.flatnonzero(is_there)
+
+
+def searched(
+    times: Times,
+    begins: Positions,
+    ends: Positions,
+    wanted: int | Times,
+    side: Literal["left", "right"],
+) -> Positions:
+    """`np.searchsorted` in many ranges of `times` at once, each from a begin to an end, and with a wanted time."""
+    if len(begins) <= FEW_RANGES and times.flags.aligned:
+        search = bisect_left if side == "left" else bisect_right
+        each_wanted = wanted.tolist() if isinstance(wanted, np.ndarray) else repeat(wanted)
+        places = map(search, repeat(times.data), each_wanted, begins.tolist(), ends.tolist())
+        return np.fromiter(places, np.int64, len(begins))
+    found, targets = begins.copy(), np.broadcast_to(wanted, begins.shape)
+    is_before = np.less if side == "left" else np.less_equal
+    # Most ranges lie on one side of their time.
+    (left,) = (begins < ends).nonzero()
+    left = left[is_before(times[begins[left]], targets[left])]
+    found[left] = ends[left]
+    left = left[~is_before(times[ends[left] - 1], targets[left])]
+    low, high, targets = begins[left], ends[left] - 1, targets[left]
+    for _ in range(int((high - low).max(initial=0)).bit_length()):
+        middle = (low + high) >> 1
+        is_later = is_before(times[middle], targets)
+        low, high = np.where(is_later, middle + 1, low), np.where(is_later, high, middle)
+    found[left] = low
+    return found

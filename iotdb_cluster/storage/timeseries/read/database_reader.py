@@ -1,0 +1,356 @@
+"""Reads many series of one database together: whole row groups and blocks, without a loop over series or points.
+
+Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer one replaces.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import pairwise, repeat
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
+from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
+from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.read.chunks import (
+    BEGIN,
+    CHUNK,
+    DEVICE,
+    END,
+    FIRST,
+    LAST,
+    NO_PARTS,
+    NUMBER,
+    SOURCE,
+    WHOLE,
+    BlockSource,
+    Chunk,
+    FileSource,
+    Source,
+    between,
+    chunks_of,
+    searched,
+)
+from iotdb_cluster.storage.timeseries.read.database import DatabaseView
+from iotdb_cluster.storage.timeseries.read.deleted_rows import matches
+from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
+from iotdb_cluster.types.paths import WILDCARD
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+VALUE_BYTES = 8
+
+
+class DatabaseReader:
+    """Some devices of one database as they were when the reader was opened.
+
+    Each call of `parts` or `last_parts` makes the tables of earlier calls invalid.
+    """
+
+    def __init__(self, view: DatabaseView, access: FileAccess) -> None:
+        self.database = view.database
+        self.devices = tuple(sorted(view.devices))
+        self.cache = access.cache
+        self.widened = view.widened
+        """A caller that has found its series earlier must check their types here. In a former type, they are empty."""
+        self._access = access
+        self._deletions = view.deletions
+        self._files = list(file_sources(view, access))
+        self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
+        self._sources: list[Source] = [*self._files, *self._blocks]
+        """The oldest comes first."""
+        self._covered, self._covers = np.empty(0, np.int64), NO_PARTS
+        """Pairs, sorted: the key of a part, and the rows of a newer part between its first and last time."""
+        self._sharing = self._covered
+        """The sorted keys of the parts on both sides of these pairs."""
+        self._on_close: Callable[[], None] | None = None
+
+    def when_closed(self, action: Callable[[], None]) -> None:
+        """Call `action` once, when the reader is closed."""
+        self._on_close = action
+
+    def close(self) -> None:
+        """Release files and memory. A second call does nothing."""
+        self._sources, self._blocks = [], []
+        action, self._on_close = self._on_close, None
+        if action is not None:
+            action()
+
+    def over(self, rows: DeviceRows) -> "DatabaseReader":
+        """A reader of the same devices that has only these rows, which are merged already."""
+        return DatabaseReader(DatabaseView(self.database, self.devices, (), (MemoryBlock(rows, 0),), ()), self._access)
+
+    def spans(self, first: int, last: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
+        """Divide a range of times from one end on, so that each span meets about twice as many new sources."""
+        sources = [each for each in self._sources if each.min_time <= last and first <= each.max_time]
+        edges = sorted([each.max_time if newest_first else each.min_time for each in sources], reverse=newest_first)
+        count = 1
+        while count < len(edges):
+            edge = edges[count]
+            if newest_first and edge < min(last, edges[0]):
+                yield edge + 1, last
+                last = edge
+            elif not newest_first and edge > max(first, edges[0]):
+                yield first, edge - 1
+                first = edge
+            count *= 2
+        yield first, last
+
+    def parts(self, first: int, last: int, *, places: Positions | None = None) -> Positions:
+        """The parts with times between two times, both included. With `places`, only those of these devices.
+
+        `FIRST` and `LAST` are the bounds of what counts. So a part may begin with earlier rows and end with later ones.
+        """
+        self._forget_parts()
+        places = np.arange(len(self.devices)) if places is None else places
+        tables = [self._parts_in(number, places, first, last) for number in range(len(self._sources))]
+        table = np.concatenate([NO_PARTS, *tables])
+        if _are_in_order([source for source, own in zip(self._sources, tables, strict=True) if len(own)]):
+            return table
+        return self._with_covers(self._with_sorted_memory(table, first, last))
+
+    def last_parts(self, first: int, last: int) -> Positions:
+        """Like `parts`, but for each device only from the time at which its last part begins.
+
+        After years there are many files, and the newest ones usually have the last rows of all devices.
+        """
+        self._forget_parts()
+        begins = np.full(len(self.devices), LEAST_TIME)
+        """Where the last part of each device begins, as far as it is known."""
+        tables = [NO_PARTS]
+        for number in sorted(range(len(self._sources)), key=lambda at: self._sources[at].max_time, reverse=True):
+            wanted = np.flatnonzero(begins <= self._sources[number].max_time)
+            if not len(wanted):
+                break
+            tables.append(found := self._parts_in(number, wanted, first, last))
+            np.maximum.at(begins, found[:, DEVICE], found[:, FIRST])
+        table = self._with_sorted_memory(np.concatenate(tables), first, last)
+        return self._with_covers(between(table, begins[table[:, DEVICE]], last))
+
+    def _forget_parts(self) -> None:
+        del self._sources[len(self._files) + len(self._blocks) :]
+        self._covered = self._sharing = np.empty(0, np.int64)
+        self._covers = NO_PARTS
+
+    def _parts_in(self, number: int, places: Positions, first: int, last: int) -> Positions:
+        """The parts of some devices in one source, without those that a deletion removes whole."""
+        source = self._sources[number]
+        if source.min_time > last or source.max_time < first or first > last:
+            return NO_PARTS
+        is_every = len(places) == len(self.devices)
+        parts = source.parts_of(self.devices if is_every else tuple(map(self.devices.__getitem__, places.tolist())))
+        if first > source.min_time or last < source.max_time:
+            parts = between(parts, first, last)
+        parts[:, SOURCE] = number
+        parts[:, DEVICE] = places[parts[:, DEVICE]]
+        for deletion, is_matching, measurement in self._deletions_in(source):
+            is_hit = is_matching[parts[:, DEVICE]] & (parts[:, FIRST] <= deletion.until)
+            parts[is_hit & (parts[:, LAST] >= deletion.since), WHOLE] = 0
+            if measurement == WILDCARD:
+                parts = parts[~is_hit | (parts[:, FIRST] < deletion.since) | (parts[:, LAST] > deletion.until)]
+        return parts
+
+    def _deletions_in(self, source: Source) -> Iterator[tuple[Deletion, Mask, str]]:
+        """The deletions that may affect a source, each with a mask of the devices, and their measurement."""
+        for deletion in self._deletions:
+            if deletion.hides_in(source.clean, source.min_time, source.max_time):
+                for is_matching, measurement in matches(self.devices, deletion):
+                    yield deletion, is_matching, measurement
+
+    def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
+        """Join the rows in memory of the devices that are not in order there. Hundreds of blocks may overlap."""
+        in_memory = table[:, SOURCE] >= len(self._files)
+        ordered, is_overlapped = _by_device(table[in_memory])
+        is_mixed = np.zeros(len(self.devices), np.bool_)
+        is_mixed[table[in_memory][ordered[is_overlapped], DEVICE]] = True
+        for number in set(table[in_memory, SOURCE].tolist()):
+            is_mixed[self._blocks[number - len(self._files)].unsorted(self.devices)] = True
+        if not is_mixed.any():
+            return table
+        table, places = table[~(in_memory & is_mixed[table[:, DEVICE]])], np.flatnonzero(is_mixed)
+        names = frozenset([self.devices[at] for at in places.tolist()])
+        blocks = [(select_devices(each.block, names), each.clean) for each in self._blocks]
+        rows = joined([without_deleted(rows, clean, self._deletions) for rows, clean in blocks])
+        if not len(rows):
+            return table
+        return np.concatenate((table, between(self.add_rows(rows), first, last)))
+
+    def add_rows(self, rows: DeviceRows) -> Positions:
+        """The parts of sorted rows that stand in for other parts. No deletion applies to them."""
+        self._sources.append(BlockSource(MemoryBlock(rows, max([each.number for each in self._deletions], default=0))))
+        return self._parts_in(len(self._sources) - 1, np.arange(len(self.devices)), LEAST_TIME, GREATEST_TIME)
+
+    def _with_covers(self, table: Positions) -> Positions:
+        """Find the parts between whose first and last time a newer source has rows. Only its times are read."""
+        order, is_overlapped = _by_device(table)
+        if not is_overlapped.any():
+            return table
+        older, newer = _overlapping_pairs(table, order, is_overlapped)
+        # A cover is a copy of the newer part, narrowed to its rows between the first and last time of the older one.
+        covers = table[newer]
+        covers[:, FIRST:] = table[older, FIRST:]
+        for chunk in self.chunks(covers):
+            chunk.parts[:, BEGIN], chunk.parts[:, END] = chunk.rows_between(*chunk.parts[:, FIRST:].T)
+        has_rows = covers[:, BEGIN] < covers[:, END]
+        covered, covers = older[has_rows], covers[has_rows]
+        table[covered, WHOLE] = 0
+        keys = _keys(table[covered])
+        by_key = np.argsort(keys, kind="stable")
+        self._covered, self._covers = keys[by_key], covers[by_key]
+        self._sharing = np.sort(np.concatenate((keys, _keys(covers))))
+        return table
+
+    def may_share_rows(self, parts: Positions) -> Mask:
+        """False for the parts whose rows have no cell in another source."""
+        if not len(self._sharing):
+            return np.zeros(len(parts), np.bool_)
+        keys = _keys(parts)
+        return self._sharing.searchsorted(keys) < self._sharing.searchsorted(keys, "right")
+
+    def with_exact_rows(self, parts: Positions, check: Callable[[], None]) -> Positions:
+        """The parts that have rows from `FIRST` to `LAST`, with a `BEGIN` and `END` that enclose exactly these."""
+        is_cut = parts[:, WHOLE] == 0
+        if not is_cut.any():
+            return parts
+        cut = parts[is_cut]
+        for chunk in self.chunks(cut):
+            check()
+            chunk.parts[:, BEGIN], chunk.parts[:, END] = chunk.rows_between(chunk.parts[:, FIRST], chunk.parts[:, LAST])
+        parts = parts.copy()
+        parts[is_cut] = cut
+        found: Positions = parts[parts[:, BEGIN] < parts[:, END]]
+        return found
+
+    def chunks(self, parts: Positions) -> Iterator[Chunk]:
+        """The parts of a table, divided by the chunks in which they are."""
+        return chunks_of(parts, self._sources)
+
+    def files(self, parts: Positions) -> Iterator[tuple[FileSource, Positions]]:
+        """The parts of a table, divided by the files in which they are."""
+        for chunk in chunks_of(parts, self._sources, 1):
+            if isinstance(chunk.source, FileSource):
+                yield chunk.source, chunk.parts
+
+    def in_memory(self, parts: Positions) -> Positions:
+        """The parts of a table that are in no file."""
+        found: Positions = parts[parts[:, SOURCE] >= len(self._files)]
+        return found
+
+    def is_untouched(self, source: Source, parts: Positions) -> Mask:
+        """True for the parts of a source in which no point from `FIRST` to `LAST` may be deleted or replaced.
+
+        Unlike `WHOLE`, it is also true for a part of which only some times are wanted.
+        """
+        is_untouched: Mask = parts[:, WHOLE] == 1
+        if is_untouched.all():
+            return is_untouched
+        keys = _keys(parts)
+        is_untouched = self._covered.searchsorted(keys) == self._covered.searchsorted(keys, "right")
+        for deletion, is_matching, _ in self._deletions_in(source):
+            is_in_span = (parts[:, FIRST] <= deletion.until) & (parts[:, LAST] >= deletion.since)
+            is_untouched &= ~(is_in_span & is_matching[parts[:, DEVICE]])
+        return is_untouched
+
+    def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> Iterator[Mask | None]:
+        """For each column, the rows of a chunk whose value is deleted or replaced; None if there are none."""
+        parts = chunk.parts[~self.is_untouched(chunk.source, chunk.parts)] if self._may_hide else NO_PARTS
+        if not len(parts):
+            yield from repeat(None, len(keys))
+            return
+        deleted: list[tuple[str, Positions]] = []
+        for deletion, is_matching, measurement in self._deletions_in(chunk.source):
+            own = Chunk(chunk.source, chunk.number, parts[is_matching[parts[:, DEVICE]]])
+            begins, ends = own.rows_between(deletion.since, deletion.until)
+            deleted.append((measurement, ranges(begins, ends - begins)))
+        times = chunk.source.times(chunk.number)
+        repeated = list(self._repeated(parts, times))
+        for key in keys:
+            is_hidden = np.zeros(len(times), np.bool_)
+            for measurement, rows in deleted:
+                if measurement in (WILDCARD, key[0]):
+                    is_hidden[rows] = True
+            # Deletions of the newer rows do not matter here. They are later than the older rows, too. Only moved files
+            # are older than rows that were deleted before they came. A release has deleted those parts whole.
+            for newer, rows, theirs in repeated:
+                if newer.source.is_filled(newer.parts, key):
+                    is_hidden[rows] = True
+                elif (column := newer.source.columns(newer.number, [key], keep=True)[0]) is not None:
+                    is_hidden[rows if column.valid is None else rows[column.valid[theirs]]] = True
+            yield is_hidden if is_hidden.any() else None
+
+    @property
+    def _may_hide(self) -> bool:
+        return bool(self._deletions) or len(self._covered) > 0
+
+    def has_deleted_series(self, chunk: Chunk) -> bool:
+        """True if a deletion of single series may affect a chunk. Rows may then have lost their only values."""
+        return any(
+            measurement != WILDCARD and is_matching[chunk.parts[:, DEVICE]].any()
+            for _, is_matching, measurement in self._deletions_in(chunk.source)
+        )
+
+    def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
+        """Newer chunks that have rows with the device and time of a row in these parts, and the rows in both."""
+        low, high = (self._covered.searchsorted(_keys(parts), side) for side in ("left", "right"))
+        covers = self._covers[ranges(low, high - low)]
+        for newer in self.chunks(covers[np.lexsort((covers[:, CHUNK], covers[:, SOURCE]))]):
+            counts = newer.parts[:, END] - newer.parts[:, BEGIN]
+            theirs = ranges(newer.parts[:, BEGIN], counts)
+            wanted = newer.source.times(newer.number)[theirs]
+            begins, ends = parts[parts[:, DEVICE].searchsorted(newer.parts[:, DEVICE]), BEGIN : END + 1].T
+            rows = searched(times, begins.repeat(counts), (ends - 1).repeat(counts), wanted, "left")
+            if (is_same := times[rows] == wanted).any():
+                yield newer, rows[is_same], theirs[is_same]
+
+    def fits_cache(self, parts: Positions, columns: int) -> bool:
+        """True if the next query may find everything in the cache that must be decoded for these parts."""
+        rows = sum(chunk.source.rows(chunk.number) for chunk in self.chunks(parts))
+        return VALUE_BYTES * rows * (columns + 1) <= self.cache.limit_bytes
+
+
+def _are_in_order(sources: Sequence[Source]) -> bool:
+    """True if each source is sorted, and no two have a time in common. Then no parts need to be compared."""
+    if any(isinstance(each, BlockSource) and not each.is_sorted for each in sources):
+        return False
+    spans = sorted([(each.min_time, each.max_time) for each in sources])
+    return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
+
+
+def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:
+    return memory if isinstance(memory, MemoryBlock) else memory.as_block()
+
+
+def _by_device(parts: Positions) -> tuple[Positions, Mask]:
+    """The order of parts by device and first time. In this order, true for those that overlap with the next one."""
+    order = np.lexsort((parts[:, FIRST], parts[:, DEVICE]))
+    device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
+    is_overlapped = np.zeros(len(parts), np.bool_)
+    is_overlapped[:-1] = (device[1:] == device[:-1]) & (first[1:] <= last[:-1])
+    return order, is_overlapped
+
+
+def _overlapping_pairs(parts: Positions, order: Positions, is_overlapped: Mask) -> tuple[Positions, Positions]:
+    """The pairs of parts of one device whose times overlap, from the result of `_by_device`.
+
+    Returns the positions of the older parts and those of the newer ones. The newer ones ascend, so parts of one chunk
+    stay together.
+    """
+    device, first, last = parts[order][:, (DEVICE, FIRST, LAST)].T
+    (at,) = is_overlapped.nonzero()
+    # In this order, a part overlaps with the following ones of its device that begin up to its last time.
+    device_ends = device.searchsorted(device[at], "right")
+    overlap_ends = searched(first, at, device_ends, last[at], "right")
+    counts = overlap_ends - (at + 1)
+    one, other = order[at.repeat(counts)], order[ranges(at + 1, counts)]
+    is_older = parts[one, SOURCE] < parts[other, SOURCE]
+    older, newer = np.where(is_older, one, other), np.where(is_older, other, one)
+    by_newer = np.argsort(newer)
+    return older[by_newer], newer[by_newer]
+
+
+def _keys(parts: Positions) -> Positions:
+    """A number for each part that no other one has."""
+    return parts[:, SOURCE] << 32 | parts[:, NUMBER]

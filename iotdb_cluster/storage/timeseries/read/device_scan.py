@@ -1,0 +1,131 @@
+"""Reads the rows of many devices of one database as a page, without a loop over devices or rows.
+
+A scan keeps no state between pages. Each page says how far it came, and the next request begins there.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+
+import numpy as np
+
+from iotdb_cluster.errors import SlotMoving
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import blank
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, between
+from iotdb_cluster.storage.timeseries.read.edge_rows import with_edge_rows
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch, OpenDevices, SeriesTable
+from iotdb_cluster.storage.timeseries.read.page_reader import (
+    PageLimits,
+    PageReader,
+    TextsTooLong,
+    empty_page,
+    fitting_page,
+    kept_rows,
+    text_bytes_of,
+)
+from iotdb_cluster.storage.timeseries.read.row_search import RowSearch
+from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
+from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
+from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
+
+
+@dataclass(frozen=True, slots=True)
+class DeviceScanner:
+    """Reads one page of a scan. `check` is called between chunks, and may stop the scan."""
+
+    scan: DeviceScan
+    open_devices: OpenDevices
+    kinds_of: Callable[[tuple[str, ...]], DeviceKinds]
+    check: Callable[[], None]
+
+    def page(self, limits: PageLimits) -> DevicePage:
+        """The first rows of a scan without an aggregation."""
+        if self.scan.rows is RowChoice.NEWEST and not self.scan.condition:
+            # The statistics of files have the last values, so this search decodes less than a page does.
+            return fitting_page(self._newest_rows, limits)
+        with self.opened() as pages:
+            if pages is None:
+                return empty_page(len(self.scan.devices))
+            parts = self._parts(pages, limits)
+            if self.scan.resume is not None:
+                parts = pages.parts_from(parts, 0, self.scan.resume)
+            return pages.page(_with_known_rows(pages, parts, limits), limits)
+
+    @contextmanager
+    def opened(self) -> Iterator[PageReader | None]:
+        """One state of the devices. None if the store has none of them."""
+        devices = self.scan.devices
+        with ExitStack() as stack:
+            readers = [stack.enter_context(closing(each)) for each in self.open_devices(devices, len(devices))]
+            if len(readers) > 1:
+                # The caller still knows a database that has been replaced by several. It must route the scan again.
+                raise SlotMoving(f"the devices of a scan lie in {readers[0].database} and {readers[1].database}")
+            # The schema is read after the reader was opened. So it has the series of all values that the reader sees.
+            yield PageReader(self.scan, readers[0], self._columns(), self.check) if readers else None
+
+    def _columns(self) -> ScanColumns:
+        return ScanColumns(self.scan, self.kinds_of(tuple(self.scan.devices)))
+
+    def _parts(self, pages: PageReader, limits: PageLimits) -> Positions:
+        """The parts with the rows of the scan. A search narrows their times, if only some rows are wanted."""
+        scan = self.scan
+        search = RowSearch(pages, limits, scan.first, scan.last)
+        if scan.limit is not None:
+            return pages.reader.parts(*search.range_of(scan.limit))
+        if scan.rows is not RowChoice.NEWEST:
+            return pages.reader.parts(scan.first, scan.last)
+        has_row, newest = search.newest_times()
+        (places,) = has_row[pages.in_request].nonzero()
+        parts = pages.reader.parts(int(newest[has_row].min(initial=scan.last)), scan.last, places=places)
+        times = newest[pages.in_request[parts[:, DEVICE]]]
+        return between(parts, times, times)
+
+    def _newest_rows(self, limits: PageLimits) -> DevicePage:
+        scan, columns = self.scan, self._columns()
+        cells = columns.widths * np.arange(1, len(scan.devices) + 1)
+        count = max(1, int(cells.searchsorted(limits.cells, "right")))
+        series = _series_with_rows(scan.devices[:count], columns)
+        points, rows = LastPoints(series), np.flatnonzero(series.key_of == 0)
+        search = LastPointSearch(points, self.open_devices, scan.first, scan.last, self.check, columns.row_rule)
+        search.search_last_parts(np.arange(len(series)))
+        search.search_all_parts(np.flatnonzero(~points.is_found[rows][series.device_of]))
+        has_row, times = points.is_found[rows], points.times[rows]
+        is_in_row = points.is_found & has_row[series.device_of] & (points.times == times[series.device_of])
+        found: dict[ColumnKey, Column] = {}
+        for number, key in enumerate(series.keys[1:], 1):
+            own = np.flatnonzero(is_in_row & (series.key_of == number))
+            values, valid = blank(count, key[1]), np.zeros(count, np.bool_)
+            values[series.device_of[own]] = points.values[key[1]][own]
+            valid[series.device_of[own]] = True
+            found[key] = kept_rows(values, valid, has_row)
+        if count > 1 and sum(text_bytes_of(column.values) for column in found.values()) > limits.text_bytes:
+            raise TextsTooLong(int(cells[count - 1]))
+        return DevicePage(has_row.astype(ENDS), times[has_row], found)
+
+
+def _with_known_rows(pages: PageReader, parts: Positions, limits: PageLimits) -> Positions:
+    """Let statistics give single rows, if these fit into a page, and no other columns decide whether they exist."""
+    columns = pages.columns
+    count = int(np.count_nonzero(parts[:, FIRST] == parts[:, LAST]))
+    if not 0 < count * int(columns.widths[-1]) <= limits.cells or not columns.row_rule.are_all:
+        return parts
+    chosen = columns.of_devices(pages.in_request[parts[:, DEVICE]])
+    return with_edge_rows(pages.reader, parts, [*chosen, *columns.tested])
+
+
+def _series_with_rows(devices: Sequence[str], columns: ScanColumns) -> SeriesTable:
+    """The chosen series of the first devices of a scan, and for each one a series of the first key, `ROW`."""
+    every = np.arange(len(devices))
+    keys = [ROW, *columns.of_devices(every)]
+    numbers = {key: number for number, key in enumerate(keys)}
+    kinds, kind_of = np.unique(columns.kind_of[every], return_inverse=True)
+    of_kinds = [[numbers[key] for key in (ROW, *columns.chosen[kind])] for kind in kinds.tolist()]
+    lengths = np.array([len(each) for each in of_kinds])
+    counts = lengths[kind_of]
+    key_of = np.concatenate(of_kinds)[ranges((lengths.cumsum() - lengths)[kind_of], counts)]
+    return SeriesTable(devices, keys, every.repeat(counts), key_of)

@@ -1,0 +1,59 @@
+"""Takes the first or last row of a part from its statistics.
+
+A file is sorted by device. So the newest row of all devices lies in all its row groups, and reading it would decode the
+whole file.
+"""
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import blank
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FIRST, LAST, NUMBER, FileSource
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.types.schema import DataType
+
+
+def with_edge_rows(reader: DatabaseReader, parts: Positions, keys: Sequence[ColumnKey]) -> Positions:
+    """Replace the parts of which only the first or the last row counts by rows in memory, which have only `keys`."""
+    tables = [reader.in_memory(parts)]
+    for file, own in reader.files(parts):
+        is_edge = _are_edges(reader, file, own)
+        edges = own[is_edge]
+        # Statistics have no strings.
+        if len(edges) and all(file.is_empty(edges, key) for key in keys if key[1] is DataType.TEXT):
+            tables += [own[~is_edge], reader.add_rows(_rows_of(reader, file, edges, keys))]
+        else:
+            tables.append(own)
+    return np.concatenate(tables)
+
+
+def _are_edges(reader: DatabaseReader, file: FileSource, parts: Positions) -> Mask:
+    stored = file.reader.index.parts
+    numbers = parts[:, NUMBER]
+    is_edge: Mask = (parts[:, FIRST] == stored.max_time[numbers]) | (parts[:, LAST] == stored.min_time[numbers])
+    is_edge &= file.has_statistics(stored.rows[numbers])
+    return is_edge & reader.is_untouched(file, parts) & ~reader.may_share_rows(parts)
+
+
+def _rows_of(reader: DatabaseReader, file: FileSource, edges: Positions, keys: Sequence[ColumnKey]) -> DeviceRows:
+    edges = edges[np.lexsort((edges[:, FIRST], edges[:, DEVICE]))]
+    times = edges[:, FIRST].copy()
+    columns = {}
+    for key in keys:
+        found = None if key[1] is DataType.TEXT else file.statistics(edges, key, ("first", "last"))
+        if found is None:
+            continue
+        # A series has a value in the row only if its own first or last point has that time.
+        is_last = found.last == times[found.runs]
+        values = blank(len(edges), key[1])
+        values[found.runs] = np.where(is_last, found.partials["last"], found.partials["first"])
+        valid = np.zeros(len(edges), np.bool_)
+        valid[found.runs] = is_last | (found.first == times[found.runs])
+        columns[key] = Column(values, valid)
+    places, counts = np.unique(edges[:, DEVICE], return_counts=True)
+    devices = tuple(map(reader.devices.__getitem__, places.tolist()))
+    return DeviceRows(devices, counts.cumsum().astype(ENDS), times, columns)

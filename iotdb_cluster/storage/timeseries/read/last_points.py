@@ -1,0 +1,183 @@
+"""Finds the last points of many series, a chunk and a column at a time."""
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
+from iotdb_cluster.storage.columns.values import TIME, Values, blank
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, Chunk, FileSource
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.visible_cells import ROW, RowRule, existing_rows, visible_columns
+from iotdb_cluster.types.schema import DataType
+
+OpenDevices = Callable[[Collection[str], int], Sequence[DatabaseReader]]
+"""Opens readers for some devices, of which so many series will be read."""
+
+_LAST_VALUE = ("last",)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class SeriesTable:
+    """Many series, each as the positions of its device and of its column. Devices and keys are distinct."""
+
+    devices: Sequence[str]
+    keys: Sequence[ColumnKey]
+    device_of: Positions
+    key_of: Positions
+
+    def __len__(self) -> int:
+        return len(self.key_of)
+
+    def take(self, positions: Positions) -> "SeriesTable":
+        """The series at some positions, with only their devices and keys."""
+        devices, device_of = np.unique(self.device_of[positions], return_inverse=True)
+        keys, key_of = np.unique(self.key_of[positions], return_inverse=True)
+        names = [self.devices[at] for at in devices.tolist()]
+        return SeriesTable(names, [self.keys[at] for at in keys.tolist()], device_of, key_of)
+
+    def has_type(self, data_type: DataType) -> Mask:
+        """True for each series of a type."""
+        found: Mask = np.array([key[1] is data_type for key in self.keys], np.bool_)[self.key_of]
+        return found
+
+
+class LastPoints:
+    """The last point of each series of a table, as far as it was found. Where `is_found` is false, nothing counts."""
+
+    def __init__(self, series: SeriesTable) -> None:
+        self.series = series
+        self.is_found = np.zeros(len(series), np.bool_)
+        self.times = np.zeros(len(series), TIME)
+        types = {data_type for _, data_type in series.keys}
+        self.values: dict[DataType, Values] = {data_type: blank(len(series), data_type) for data_type in types}
+        """Each series has its value in the array of its type."""
+
+    def put(self, positions: Positions, other: "LastPoints") -> None:
+        """Take over the points of another table, whose series are at these positions here."""
+        self.is_found[positions], self.times[positions] = other.is_found, other.times
+        for data_type, values in other.values.items():
+            self.values[data_type][positions] = values
+
+
+class _Wanted(NamedTuple):
+    """The series of one column in a chunk: their positions in the table, and those of their parts in the chunk."""
+
+    series: Positions
+    places: Positions
+
+
+@dataclass(frozen=True, slots=True)
+class LastPointSearch:
+    """Searches between two times, both included. `check` is called between chunks, and may stop the search."""
+
+    points: LastPoints
+    open_devices: OpenDevices
+    first: int
+    last: int
+    check: Callable[[], None]
+    row_rule: RowRule | None = None
+    """Needed if `ROW` is among the keys."""
+
+    def run(self, wanted: Positions) -> None:
+        """Find the last points of the series at these positions."""
+        self.search_last_parts(wanted)
+        self.search_all_parts(wanted[~self.points.is_found[wanted]])
+
+    def search_last_parts(self, wanted: Positions) -> None:
+        """Look only at the newest rows of each device. Most series have a value there."""
+        self._search(wanted, DatabaseReader.last_parts)
+
+    def search_all_parts(self, wanted: Positions) -> None:
+        self._search(wanted, DatabaseReader.parts)
+
+    def _search(self, wanted: Positions, choose_parts: Callable[[DatabaseReader, int, int], Positions]) -> None:
+        if not len(wanted):
+            return
+        series = self.points.series
+        wanted = wanted[np.argsort(series.device_of[wanted], kind="stable")]
+        counts = np.bincount(series.device_of[wanted], minlength=len(series.devices))
+        starts = counts.cumsum() - counts
+        positions = {series.devices[at]: at for at in np.flatnonzero(counts).tolist()}
+        with ExitStack() as stack:
+            readers = [stack.enter_context(closing(each)) for each in self.open_devices(positions, len(wanted))]
+            for reader in readers:
+                self._check_types(reader, wanted)
+                in_table = np.array([positions[device] for device in reader.devices])
+                chunks = reader.chunks(choose_parts(reader, self.first, self.last))
+                # With the newest chunks first, most of the older ones cannot have a later point.
+                for chunk in sorted(chunks, key=lambda chunk: int(chunk.parts[:, LAST].max()), reverse=True):
+                    self.check()
+                    devices = in_table[chunk.parts[:, DEVICE]]
+                    own = wanted[ranges(starts[devices], counts[devices])]
+                    self._search_chunk(reader, chunk, own, np.arange(len(devices)).repeat(counts[devices]))
+
+    def _check_types(self, reader: DatabaseReader, wanted: Positions) -> None:
+        series = self.points.series
+        for number, own in equal_numbers(series.key_of[wanted]) if reader.widened else ():
+            devices = map(series.devices.__getitem__, series.device_of[wanted[own]])
+            reader.widened.check_current(series.keys[number], devices)
+
+    def _search_chunk(self, reader: DatabaseReader, chunk: Chunk, wanted: Positions, part_of: Positions) -> None:
+        """`part_of` has, for each wanted series, the position of its device's part in the chunk."""
+        points, source, parts = self.points, chunk.source, chunk.parts
+        may_be_later = ~points.is_found[wanted] | (points.times[wanted] < parts[part_of, LAST])
+        wanted, part_of = wanted[may_be_later], part_of[may_be_later]
+        is_whole = parts[:, WHOLE] == 1
+        file = source if isinstance(source, FileSource) else None
+        has_statistics = is_whole & (file is not None and file.has_statistics(parts[:, END] - parts[:, BEGIN]))
+        all_rows_count = self.row_rule is not None and self.row_rule.are_all
+        to_decode: dict[ColumnKey, _Wanted] = {}
+        for number, own in equal_numbers(points.series.key_of[wanted]):
+            key, series, places = points.series.keys[number], wanted[own], part_of[own]
+            if key == ROW and all_rows_count and is_whole[places].all():
+                self._keep_later(series, parts[places, LAST], np.ones(len(series), np.bool_), key[1])
+            elif key == ROW or file is None:
+                to_decode[key] = _Wanted(series, places)
+            elif key[1] is not DataType.TEXT and has_statistics[places].all():
+                self._keep_runs(series, file.statistics(parts[places], key, _LAST_VALUE), key[1])
+            elif not file.is_empty(parts[places], key):
+                to_decode[key] = _Wanted(series, places)
+        if to_decode:
+            self._decode(reader, chunk, to_decode)
+
+    def _decode(self, reader: DatabaseReader, chunk: Chunk, wanted: Mapping[ColumnKey, _Wanted]) -> None:
+        times, parts = chunk.source.times(chunk.number), chunk.parts
+        begins, ends = parts[:, BEGIN], parts[:, END]
+        if not parts[:, WHOLE].all():
+            begins, ends = chunk.rows_between(parts[:, FIRST], parts[:, LAST])
+        has_rows = ends > begins
+        for key, column in self._columns(reader, chunk, list(wanted)):
+            series, places = wanted[key]
+            kept = has_rows[places]
+            series, places = series[kept], places[kept]
+            if column is not None and len(series):
+                found = Runs(begins[places], ends[places]).statistics(times, column, _LAST_VALUE)
+                self._keep_runs(series, found, key[1])
+
+    def _columns(
+        self, reader: DatabaseReader, chunk: Chunk, keys: list[ColumnKey]
+    ) -> Iterator[tuple[ColumnKey, Column | None]]:
+        stored = [key for key in keys if key != ROW]
+        yield from zip(stored, visible_columns(reader, chunk, stored), strict=True)
+        if ROW in keys:
+            assert self.row_rule is not None, "a search for rows has a rule"
+            values = np.ones(len(chunk.source.times(chunk.number)), np.bool_)
+            yield ROW, Column(values, existing_rows(reader, chunk, self.row_rule))
+
+    def _keep_runs(self, wanted: Positions, found: RunStatistics | None, data_type: DataType) -> None:
+        if found is not None:
+            self._keep_later(wanted[found.runs], found.last, found.partials["last"], data_type)
+
+    def _keep_later(self, wanted: Positions, times: Positions, values: Values, data_type: DataType) -> None:
+        points = self.points
+        is_later = ~points.is_found[wanted] | (points.times[wanted] < times)
+        later = wanted[is_later]
+        points.is_found[later] = True
+        points.times[later] = times[is_later]
+        points.values[data_type][later] = values[is_later]

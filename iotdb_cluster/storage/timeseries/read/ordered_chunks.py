@@ -1,0 +1,56 @@
+"""Reads the rows of many devices in order of time, a chunk at a time, where no merge is needed for that.
+
+Most devices write in order, so their parts follow each other. Their rows can then be used as they were decoded.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, SOURCE, WHOLE
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.visible_cells import visible_columns
+from iotdb_cluster.types.precision import GREATEST_TIME
+
+
+class OrderedChunks:
+    """The rows from `first` to `last`. Devices are given by their positions in the reader."""
+
+    def __init__(self, reader: DatabaseReader, first: int, last: int) -> None:
+        self._reader = reader
+        parts = _by_start_of_source(reader.parts(first, last))
+        device, begins, ends = parts[np.argsort(parts[:, DEVICE], kind="stable")][:, (DEVICE, FIRST, LAST)].T
+        self.unordered: Positions = np.unique(device[1:][(device[1:] == device[:-1]) & (begins[1:] <= ends[:-1])])
+        """The devices whose parts do not follow each other. The pages leave them out."""
+        self._parts = parts[~np.isin(parts[:, DEVICE], self.unordered)]
+
+    def pages(self, keys: Sequence[ColumnKey]) -> Iterator[tuple[Positions, DevicePage]]:
+        """Some devices, and their next rows. A row may lack a value in all of these columns."""
+        keep = self._reader.fits_cache(self._parts, len(keys))
+        for chunk in self._reader.chunks(self._parts):
+            parts = chunk.parts
+            begins, ends = parts[:, BEGIN], parts[:, END]
+            if not parts[:, WHOLE].all():
+                begins, ends = chunk.rows_between(parts[:, FIRST], parts[:, LAST])
+            is_run = (begins[1:] == ends[:-1]).all()
+            rows = slice(int(begins[0]), int(ends[-1])) if is_run else ranges(begins, ends - begins)
+            found = zip(keys, visible_columns(self._reader, chunk, keys, keep=keep), strict=True)
+            columns = {
+                key: Column(column.values[rows], None if column.valid is None else column.valid[rows])
+                for key, column in found
+                if column is not None
+            }
+            counts = (ends - begins).astype(ENDS)
+            yield parts[:, DEVICE], DevicePage(counts, chunk.source.times(chunk.number)[rows], columns)
+
+
+def _by_start_of_source(parts: Positions) -> Positions:
+    """Sort the sources by their first time. A file with old points may be the newest one."""
+    starts = np.full(parts[:, SOURCE].max(initial=0) + 1, GREATEST_TIME)
+    np.minimum.at(starts, parts[:, SOURCE], parts[:, FIRST])
+    found: Positions = parts[np.argsort(starts[parts[:, SOURCE]], kind="stable")]
+    return found

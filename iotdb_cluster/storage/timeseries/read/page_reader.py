@@ -1,0 +1,288 @@
+"""Merges the parts of many devices to a page of rows, without a loop over devices or rows."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
+from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
+from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, CHUNK, DEVICE, END, FIRST, SOURCE, Chunk, between
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
+from iotdb_cluster.storage.timeseries.read.scan_columns import ScanColumns
+from iotdb_cluster.storage.timeseries.read.visible_cells import existing_rows, visible_columns
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+_SHRINK = 4
+"""If the strings of a page are too long, it is read again with a fraction of its rows."""
+
+_TESTED_PAGES = (1, 2, 4, 8, 16, 16, 16)
+"""With a condition, the rows of so many pages are tested in each step, until enough of them have passed.
+
+A page ends after the last step even if it is empty, so that no request runs into its time limit.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class PageLimits:
+    """A page has at least one row, even if that exceeds a limit."""
+
+    cells: int
+    """Rows times columns, including the times and the empty cells."""
+    text_bytes: int
+
+
+class TextsTooLong(Exception):
+    """The strings of a page with several rows exceed its limit. `cells` is a smaller limit to try."""
+
+    def __init__(self, cells: int) -> None:
+        self.cells = max(1, cells // _SHRINK)
+
+
+def fitting_page(read: Callable[[PageLimits], DevicePage], limits: PageLimits) -> DevicePage:
+    """Read a page, with fewer and fewer cells as long as its strings are too long."""
+    while True:
+        try:
+            return read(limits)
+        except TextsTooLong as too_long:
+            limits = replace(limits, cells=too_long.cells)
+
+
+class _Position(NamedTuple):
+    """A place in the order of a scan: the position of a device in the request, and a time."""
+
+    device: int
+    time: int
+
+
+class PageReader:
+    """Chooses the parts of a page, merges their times, and then copies each value to its row.
+
+    `check` is called between chunks, and may stop the scan.
+    """
+
+    def __init__(
+        self, scan: DeviceScan, reader: DatabaseReader, columns: ScanColumns, check: Callable[[], None]
+    ) -> None:
+        self._scan = scan
+        self.reader = reader
+        self.columns = columns
+        self.check = check
+        self.in_request = _positions_in(scan.devices, reader.devices)
+        """For each device of the reader, its position in the request."""
+
+    def page(self, parts: Positions, limits: PageLimits) -> DevicePage:
+        """The first rows of some parts that pass the condition. Parts that share rows must be given together."""
+        return fitting_page(partial(self._page, parts), limits)
+
+    def pages(self, parts: Positions, limits: PageLimits) -> Iterator[DevicePage]:
+        """All rows of some parts. The `counts` of each page begin with the first device of the request."""
+        while len(parts):
+            page = self.page(parts, limits)
+            if len(page.times):
+                yield page
+            if page.resume is None:
+                parts = self.parts_from(parts, len(page.counts), LEAST_TIME)
+            else:
+                parts = self.parts_from(parts, len(page.counts) - 1, page.resume)
+
+    def parts_from(self, parts: Positions, device: int, time: int) -> Positions:
+        """What remains of some parts from a device of the request on, and for this device from a time on."""
+        parts = parts[self.in_request[parts[:, DEVICE]] >= device]
+        return between(parts, np.where(self.in_request[parts[:, DEVICE]] == device, time, LEAST_TIME), GREATEST_TIME)
+
+    def _page(self, parts: Positions, limits: PageLimits) -> DevicePage:
+        row_filter = self.columns.filter
+        if row_filter is None:
+            parts = self.reader.with_exact_rows(parts, self.check)
+            is_taken, end = self._first_parts(parts, limits.cells)
+            parts = parts[is_taken]
+        else:
+            parts, end = self._first_passing(row_filter, parts, limits.cells)
+        devices = times = np.empty(0, TIME)
+        columns: dict[ColumnKey, Column] = {}
+        if len(parts):
+            devices, times, columns, end = self._merged_rows(parts, end, limits)
+        read, resume = len(self._scan.devices), None
+        if end is not None:
+            # With a condition, a device may have begun although none of its parts is in the page.
+            has_begun = row_filter is not None or bool((self.in_request[parts[:, DEVICE]] == end.device).any())
+            read, resume = (end.device + 1, end.time) if has_begun else (end.device, None)
+        return DevicePage(np.bincount(devices, minlength=read).astype(ENDS), times, columns, resume)
+
+    def _first_parts(self, parts: Positions, most_cells: int) -> tuple[Mask, _Position | None]:
+        """True for the parts that fit into so many cells, and where the first of the others begins."""
+        is_taken = np.ones(len(parts), np.bool_)
+        rows = parts[:, END] - parts[:, BEGIN]
+        if int(rows.sum()) * int(self.columns.widths[-1]) <= most_cells:
+            return is_taken, None
+        order = np.lexsort((parts[:, FIRST], self.in_request[parts[:, DEVICE]]))
+        devices, firsts = self.in_request[parts[order, DEVICE]], parts[order, FIRST]
+        cells = rows[order].cumsum() * self.columns.widths[devices]
+        last = max(0, int(cells.searchsorted(most_cells, "right")) - 1)
+        # Parts that begin together stay together. Otherwise the page could end where it begins.
+        count = last + int(np.count_nonzero((devices[last:] == devices[last]) & (firsts[last:] == firsts[last])))
+        is_taken[order[count:]] = False
+        return is_taken, None if count == len(parts) else _Position(int(devices[count]), int(firsts[count]))
+
+    def _first_passing(
+        self, row_filter: RowFilter, parts: Positions, most_cells: int
+    ) -> tuple[Positions, _Position | None]:
+        """Like `_first_parts`, but the parts are narrowed to the rows that pass, as far as that is known unmerged."""
+        reader = self.reader
+        waiting = row_filter.candidates(reader, parts)
+        found: list[Positions] = []
+        tested_end = None
+        for pages in _TESTED_PAGES:
+            is_taken, tested_end = self._first_parts(waiting, pages * most_cells)
+            taken = reader.with_exact_rows(waiting[is_taken], self.check)
+            waiting = waiting[~is_taken]
+            is_shared = reader.may_share_rows(taken)
+            found.append(taken[is_shared])
+            for chunk in reader.chunks(taken[~is_shared]):
+                self.check()
+                found.append(row_filter.passing_runs(reader, chunk))
+            found = [np.concatenate(found)]
+            rows = int((found[0][:, END] - found[0][:, BEGIN]).sum())
+            if tested_end is None or 2 * rows * int(self.columns.widths[tested_end.device]) >= most_cells:
+                break
+        (runs,) = found
+        is_taken, page_end = self._first_parts(runs, most_cells)
+        runs = runs[is_taken]
+        order = np.lexsort((runs[:, BEGIN], runs[:, CHUNK], runs[:, SOURCE]))
+        return runs[order], min(filter(None, (tested_end, page_end)), default=None)
+
+    def _merged_rows(
+        self, parts: Positions, end: _Position | None, limits: PageLimits
+    ) -> tuple[Positions, Times, dict[ColumnKey, Column], _Position | None]:
+        """The device, time and values of each row of the page, and where the next page begins."""
+        chunks = list(self.reader.chunks(parts))
+        rows = [ranges(chunk.parts[:, BEGIN], chunk.parts[:, END] - chunk.parts[:, BEGIN]) for chunk in chunks]
+        devices = self.in_request[parts[:, DEVICE]].repeat(parts[:, END] - parts[:, BEGIN])
+        times = np.concatenate([each.source.times(each.number)[own] for each, own in zip(chunks, rows, strict=True)])
+        devices, times, targets = _merged(devices, times)
+        count, end = self._cut(devices, times, end, limits.cells)
+        devices, times = devices[:count], times[:count]
+        chosen = self.columns.of_devices(devices)
+        builder = _PageBuilder([*dict.fromkeys([*chosen, *self.columns.tested])], count)
+        for chunk, own, own_targets in zip(chunks, rows, np.split(targets, np.cumsum([*map(len, rows)])), strict=False):
+            self.check()
+            self._copy(chunk, own[own_targets < count], own_targets[own_targets < count], builder)
+            if count > 1 and builder.text_bytes > limits.text_bytes:
+                raise TextsTooLong(count * int(self.columns.widths[devices[-1]]))
+        if self.columns.filter is not None:
+            builder.keep_passing(self.columns.filter)
+        return devices[builder.exists], times[builder.exists], builder.columns(chosen), end
+
+    def _cut(
+        self, devices: Positions, times: Times, end: _Position | None, most_cells: int
+    ) -> tuple[int, _Position | None]:
+        """How many of the merged rows the page has, and where the next page begins.
+
+        Rows from `end` on may have further values in parts that were not chosen.
+        """
+        count = len(times)
+        if end is not None:
+            count = int(np.count_nonzero((devices < end.device) | (times < end.time)))
+        most = max(1, most_cells // int(self.columns.widths[devices[-1]]))
+        if count <= most:
+            return count, end
+        return most, _Position(int(devices[most]), int(times[most]))
+
+    def _copy(self, chunk: Chunk, rows: Positions, targets: Positions, builder: "_PageBuilder") -> None:
+        """Copy some rows of a chunk to their rows in the page."""
+        if not len(rows):
+            return
+        keys = self.columns.of_devices(self.in_request[chunk.parts[:, DEVICE]])
+        keys = [key for key in dict.fromkeys([*keys, *self.columns.tested]) if key in builder.values]
+        source, target = _as_slice(rows), _as_slice(targets)
+        for key, column in zip(keys, visible_columns(self.reader, chunk, keys), strict=True):
+            if column is None:
+                continue
+            if column.valid is None:
+                builder.put(key, target, column.values[source])
+            else:
+                has_value = column.valid[source]
+                builder.put(key, targets[has_value], column.values[source][has_value])
+        if self._scan.rows is not RowChoice.WITH_VALUES and self.columns.filter is None:
+            exists = existing_rows(self.reader, chunk, self.columns.row_rule)
+            builder.exists[target if exists is None else targets[exists[source]]] = True
+
+
+def _positions_in(devices: Sequence[str], some: tuple[str, ...]) -> Positions:
+    if devices == some:
+        return np.arange(len(some))
+    positions = dict(zip(devices, range(len(devices)), strict=True))
+    return np.fromiter(map(positions.__getitem__, some), np.int64, len(some))
+
+
+class _PageBuilder:
+    """The columns of a page while they are filled. A cell gets at most one value, because replaced ones are hidden."""
+
+    def __init__(self, keys: Sequence[ColumnKey], count: int) -> None:
+        self.values = {key: blank(count, key[1]) for key in keys}
+        self._valid = {key: np.zeros(count, np.bool_) for key in keys}
+        self.exists = np.zeros(count, np.bool_)
+        self.text_bytes = 0
+
+    def put(self, key: ColumnKey, rows: Positions | slice, values: Values) -> None:
+        self.values[key][rows] = values
+        self._valid[key][rows] = True
+        self.exists[rows] = True
+        self.text_bytes += text_bytes_of(values)
+
+    def keep_passing(self, row_filter: RowFilter) -> None:
+        """Let only the rows exist that pass a filter."""
+        tested = {key: Column(self.values[key], self._valid[key]) for key in row_filter.keys}
+        self.exists = row_filter.holds(tested, len(self.exists))
+
+    def columns(self, keys: Sequence[ColumnKey]) -> dict[ColumnKey, Column]:
+        """Some columns with only the rows that exist."""
+        return {key: kept_rows(self.values[key], self._valid[key], self.exists) for key in keys}
+
+
+def _merged(devices: Positions, times: Times) -> tuple[Positions, Times, Positions]:
+    """The different pairs of device and time, sorted, and for each given row the position of its pair."""
+    if _is_sorted(devices, times):
+        return devices, times, np.arange(len(times))
+    # Sources mostly follow each other in time, and then a sort by device is enough.
+    order = np.argsort(devices, kind="stable")
+    if not _is_sorted(devices[order], times[order]):
+        order = np.lexsort((times, devices))
+    devices, times = devices[order], times[order]
+    is_new = np.append(True, (devices[1:] != devices[:-1]) | (times[1:] != times[:-1]))
+    targets = np.empty(len(order), np.int64)
+    targets[order] = is_new.cumsum() - 1
+    return devices[is_new], times[is_new], targets
+
+
+def _is_sorted(devices: Positions, times: Times) -> bool:
+    """True if rows are sorted by device and time, and no device has a time twice."""
+    return bool(((devices[1:] > devices[:-1]) | ((devices[1:] == devices[:-1]) & (times[1:] > times[:-1]))).all())
+
+
+def _as_slice(positions: Positions) -> Positions | slice:
+    """A slice if the positions are consecutive. It copies several times as fast."""
+    is_run = (np.diff(positions) == 1).all()
+    return slice(int(positions[0]), int(positions[-1]) + 1) if is_run else positions
+
+
+def kept_rows(values: Values, valid: Mask, keep: Mask) -> Column:
+    if not keep.all():
+        values, valid = values[keep], valid[keep]
+    return Column(values, None if valid.all() else valid)
+
+
+def text_bytes_of(values: Values) -> int:
+    return sum(map(len, values)) if values.dtype.hasobject else 0
+
+
+def empty_page(devices: int) -> DevicePage:
+    return DevicePage(np.zeros(devices, ENDS), np.empty(0, TIME), {})

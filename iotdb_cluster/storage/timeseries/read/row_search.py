@@ -1,0 +1,168 @@
+"""Finds the times of the newest or oldest rows of a scan, and stops as soon as no unread part can change them."""
+
+from collections.abc import Callable, Iterator
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.values import TIME, Times
+from iotdb_cluster.storage.timeseries.read.chunks import (
+    BEGIN,
+    DEVICE,
+    END,
+    FIRST,
+    LAST,
+    NO_PARTS,
+    WHOLE,
+    Chunk,
+    between,
+)
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, PageReader
+from iotdb_cluster.storage.timeseries.read.visible_cells import existing_rows
+from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+_ONE_NEWEST = RowLimit(1, is_newest=True)
+
+
+class RowSearch:
+    """Searches the rows that exist and pass the condition, from the time `first` to `last`."""
+
+    def __init__(self, pages: PageReader, limits: PageLimits, first: int, last: int) -> None:
+        self._pages = pages
+        self._reader = pages.reader
+        self._limits = limits
+        self._first = first
+        self._last = last
+
+    def range_of(self, limit: RowLimit) -> tuple[int, int]:
+        """The first and the last time of the rows that a limit needs."""
+        if limit.count > SCAN_MAX_LIMIT:
+            return self._first, self._last
+        ranking = _Ranking(limit)
+        for span in self._reader.spans(self._first, self._last, newest_first=limit.is_newest):
+            parts = self._reader.parts(*span)
+            ranking.expect(self._certain(parts)[:, LAST if limit.is_newest else FIRST])
+            for _, times in self._rows(parts, limit, ranking.better_parts):
+                ranking.add(times)
+            if ranking.border is not None:
+                return (ranking.border, self._last) if limit.is_newest else (self._first, ranking.border)
+        return self._first, self._last
+
+    def newest_times(self) -> tuple[Mask, Times]:
+        """For each device of the request: whether it has a row, and the time of its newest one."""
+        in_request = self._pages.in_request
+        has_row = np.zeros(len(self._pages.columns.kind_of), np.bool_)
+        newest = np.full(len(has_row), LEAST_TIME)
+
+        def note(devices: Positions, times: Times) -> None:
+            has_row[devices] = True
+            np.maximum.at(newest, devices, times)
+
+        def later_parts(parts: Positions) -> Positions:
+            devices = in_request[parts[:, DEVICE]]
+            is_later = ~has_row[devices] | (parts[:, LAST] > newest[devices])
+            devices = devices[is_later]
+            return between(parts[is_later], newest[devices] + has_row[devices], GREATEST_TIME)
+
+        for span in self._reader.spans(self._first, self._last, newest_first=True):
+            (lacking,) = (~has_row[in_request]).nonzero()
+            if not len(lacking):
+                break
+            parts = self._reader.parts(*span, places=lacking)
+            certain = self._certain(parts)
+            note(in_request[certain[:, DEVICE]], certain[:, LAST])
+            for devices, times in self._rows(parts, _ONE_NEWEST, later_parts):
+                note(devices, times)
+        return has_row, newest
+
+    def _certain(self, parts: Positions) -> Positions:
+        """The parts whose `FIRST` and `LAST` are known to be the times of rows that count, and of no other part."""
+        columns = self._pages.columns
+        if columns.filter is not None or not columns.row_rule.are_all:
+            return NO_PARTS
+        certain: Positions = parts[(parts[:, WHOLE] == 1) & ~self._reader.may_share_rows(parts)]
+        return certain
+
+    def _rows(
+        self, parts: Positions, limit: RowLimit, narrowed: Callable[[Positions], Positions]
+    ) -> Iterator[tuple[Positions, Times]]:
+        """The devices and times of rows, each once. Those beyond the limit of their own device may be left out.
+
+        Before each read, `narrowed` tells which times of some parts still matter.
+        """
+        reader = self._reader
+        row_filter = self._pages.columns.filter
+        parts = narrowed(parts)
+        if row_filter is not None:
+            parts = row_filter.candidates(reader, parts)
+        is_shared = reader.may_share_rows(parts)
+
+        def distance(chunk: Chunk) -> int:
+            return -int(chunk.parts[:, LAST].max()) if limit.is_newest else int(chunk.parts[:, FIRST].min())
+
+        for chunk in sorted(reader.chunks(parts[~is_shared]), key=distance):
+            self._pages.check()
+            own = reader.with_exact_rows(narrowed(chunk.parts), self._pages.check)
+            if len(own):
+                yield self._rows_of_chunk(Chunk(chunk.source, chunk.number, own), limit)
+        for page in self._pages.pages(narrowed(parts[is_shared]), self._limits):
+            yield np.arange(len(page.counts)).repeat(page.counts), page.times
+
+    def _rows_of_chunk(self, chunk: Chunk, limit: RowLimit) -> tuple[Positions, Times]:
+        columns = self._pages.columns
+        begins, ends = chunk.parts[:, BEGIN], chunk.parts[:, END]
+        if columns.filter is None:
+            exists = existing_rows(self._reader, chunk, columns.row_rule)
+            passing = None if exists is None else np.flatnonzero(exists)
+        else:
+            passing = columns.filter.passing_rows(self._reader, chunk)
+        if passing is not None:
+            begins, ends = passing.searchsorted(begins), passing.searchsorted(ends)
+        counts = np.minimum(ends - begins, limit.count)
+        rows = ranges(ends - counts if limit.is_newest else begins, counts)
+        if not len(rows):
+            return rows, rows
+        times = chunk.source.times(chunk.number)[rows if passing is None else passing[rows]]
+        return self._pages.in_request[chunk.parts[:, DEVICE]].repeat(counts), times
+
+
+class _Ranking:
+    """Finds the time of the last row within a limit. Inside, times are ranks, of which the greater one is better."""
+
+    def __init__(self, limit: RowLimit) -> None:
+        self._count = limit.count
+        self._flip = 0 if limit.is_newest else -1
+        """XOR with it turns times into ranks, and back. Unlike a negation, it cannot overflow."""
+        self._best = np.empty(0, TIME)
+        self._floor: int | None = None
+        """Enough rows have at least this rank. So only rows of a greater one can still move the border."""
+
+    @property
+    def border(self) -> int | None:
+        """None while there are too few rows."""
+        return None if self._floor is None else self._floor ^ self._flip
+
+    def expect(self, times: Times) -> None:
+        """Note that there are rows at these times. `add` may still get them."""
+        self._best_with(times)
+
+    def add(self, times: Times) -> None:
+        self._best = self._best_with(times)
+
+    def better_parts(self, parts: Positions) -> Positions:
+        """What some parts have beyond the border."""
+        if self._floor is None:
+            return parts
+        if self._floor == GREATEST_TIME:
+            return NO_PARTS
+        first, last = sorted([(self._floor + 1) ^ self._flip, GREATEST_TIME ^ self._flip])
+        return between(parts, first, last)
+
+    def _best_with(self, times: Times) -> Times:
+        ranks = np.concatenate((self._best, times ^ self._flip))
+        if len(ranks) >= self._count:
+            ranks = np.partition(ranks, -self._count)[-self._count :]
+            self._floor = int(ranks[0]) if self._floor is None else max(self._floor, int(ranks[0]))
+        return ranks

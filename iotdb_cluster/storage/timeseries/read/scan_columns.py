@@ -1,0 +1,56 @@
+"""Binds a scan to the schema, once for each kind of device."""
+
+from functools import cached_property
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
+from iotdb_cluster.storage.timeseries.read.visible_cells import RowRule
+from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.types.schema import DataType
+
+_CELLS_OF_A_TEXT = 8
+"""A string counts as so many cells, because its length is unknown before it is read."""
+
+
+def cells_of(data_type: DataType) -> int:
+    """How much a value counts for the size of a page."""
+    return _CELLS_OF_A_TEXT if data_type is DataType.TEXT else 1
+
+
+class ScanColumns:
+    """The columns that a scan returns and tests. `schema` has the devices in the order of the scan."""
+
+    def __init__(self, scan: DeviceScan, schema: DeviceKinds) -> None:
+        self.kind_of = schema.kind_of
+        self.chosen: list[list[ColumnKey]] = []
+        """For each kind, the columns that the scan returns."""
+        readable: set[ColumnKey] = set()
+        for kind in schema.kinds:
+            keys = [(name, each.data_type) for name, each in kind.items()]
+            keys = [key for key in keys if scan.readable is None or key[0] in scan.readable]
+            readable.update(keys)
+            self.chosen.append([key for key in keys if scan.measurements is None or key[0] in scan.measurements])
+        self.row_rule = RowRule(sorted(readable), are_all=scan.readable is None)
+        self.filter = RowFilter(scan.condition, self.row_rule.keys) if scan.condition else None
+        self.tested = [] if self.filter is None else self.filter.keys
+
+    @cached_property
+    def widths(self) -> Positions:
+        """For each device, the cells of a row in a page that ends with this device."""
+        added = np.zeros(len(self.kind_of), np.int64)
+        known: set[ColumnKey] = set()
+        firsts = [0] if len(self.chosen) == 1 else np.sort(np.unique(self.kind_of, return_index=True)[1]).tolist()
+        for device in firsts:
+            new = {*self.chosen[self.kind_of[device]], *self.tested} - known
+            added[device] = sum(cells_of(data_type) for _, data_type in new)
+            known |= new
+        return 1 + added.cumsum()
+
+    def of_devices(self, devices: Positions) -> list[ColumnKey]:
+        """The chosen columns of the devices at some positions, sorted."""
+        kinds = np.flatnonzero(np.bincount(self.kind_of[devices]))  # There may be a position for each row of a page.
+        return sorted({key for kind in kinds.tolist() for key in self.chosen[kind]})

@@ -1,0 +1,54 @@
+"""The cells of a chunk that a reader sees: those that are neither deleted nor replaced by newer ones."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.timeseries.read.chunks import Chunk
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.types.schema import DataType
+
+ROW: ColumnKey = ("", DataType.BOOLEAN)
+"""Stands for a column that has a value in each row that exists. No measurement has this name."""
+
+
+@dataclass(frozen=True, slots=True)
+class RowRule:
+    """A row exists if one of these columns has a value."""
+
+    keys: Sequence[ColumnKey]
+    are_all: bool
+    """True if the devices have no other series. Each stored row has a value, so then no column needs to be read."""
+
+
+def visible_columns(
+    reader: DatabaseReader, chunk: Chunk, keys: Sequence[ColumnKey], *, keep: bool = True
+) -> list[Column | None]:
+    """All rows of some columns of a chunk. None for a column that the source does not have.
+
+    With `keep`, decoded columns stay in the cache.
+    """
+    columns = chunk.source.columns(chunk.number, keys, keep=keep)
+    for at, hidden in enumerate(reader.hidden(chunk, keys)):
+        column = columns[at]
+        if column is not None and hidden is not None:
+            columns[at] = Column(column.values, ~hidden if column.valid is None else column.valid & ~hidden)
+    return columns
+
+
+def existing_rows(reader: DatabaseReader, chunk: Chunk, rule: RowRule) -> Mask | None:
+    """True for the rows of a chunk that exist; None if all do. A replaced row may count here or in the newer source."""
+    if rule.are_all and not reader.has_deleted_series(chunk):
+        (hidden,) = reader.hidden(chunk, [ROW])
+        return None if hidden is None else ~hidden
+    exists = np.zeros(len(chunk.source.times(chunk.number)), np.bool_)
+    for column in visible_columns(reader, chunk, rule.keys):
+        if column is None:
+            continue
+        if column.valid is None:
+            return None
+        exists |= column.valid
+    return exists

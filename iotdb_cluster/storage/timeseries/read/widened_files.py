@@ -1,0 +1,108 @@
+"""Shows the narrow columns of a data file in the types to which their series were widened since."""
+
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import replace
+from operator import itemgetter
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
+from iotdb_cluster.storage.columns.values import native
+from iotdb_cluster.storage.columns.widening import WideKeys
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Part
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, Chunk, FileSource
+from iotdb_cluster.storage.timeseries.read.database import DatabaseView
+from iotdb_cluster.types.schema import DataType
+
+
+class WideningReader(FileReader):
+    """Reads some columns as if they had been written in wider types. The caches keep them as they are stored."""
+
+    def __init__(self, access: FileAccess, file: DataFile, index: FileIndex, keys: WideKeys) -> None:
+        columns = {**index.columns, **{name: (index.columns[name][0], data_type) for name, data_type in keys}}
+        types = tuple(map(itemgetter(1), columns.values()))
+        super().__init__(access, file, replace(index, columns=columns, types=types))
+        self._stored = FileReader(access, file, index)
+        self._wide_types = dict(keys)
+
+    def column(self, part: Part, measurement: str, *, keep: bool = False) -> Column:
+        return self._wide_column(self._stored.column(part, measurement, keep=keep), measurement)
+
+    def whole_columns(self, row_group: int, keys: Sequence[ColumnKey | None], *, keep: bool) -> list[Column]:
+        stored_keys = [None if key is None else self._stored_key(key) for key in keys]
+        stored = zip(keys, self._stored.whole_columns(row_group, stored_keys, keep=keep), strict=True)
+        return [column if key is None else self._wide_column(column, key[0]) for key, column in stored]
+
+    def statistics(self, parts: Positions, measurement: str, names: Sequence[str]) -> RunStatistics:
+        return _converted(self._stored.statistics(parts, measurement, names), self.index.columns[measurement][1])
+
+    def hour_statistics(
+        self, segment: int, column: ColumnKey, names: Sequence[str], *, keep: bool
+    ) -> RunStatistics | None:
+        if self.index.position_of(column) is None:
+            return None
+        stored = self._stored.hour_statistics(segment, self._stored_key(column), names, keep=keep)
+        return None if stored is None else _converted(stored, column[1])
+
+    def _stored_key(self, key: ColumnKey) -> ColumnKey:
+        return key[0], self._stored.index.columns[key[0]][1]
+
+    def _wide_column(self, column: Column, measurement: str) -> Column:
+        data_type = self._wide_types.get(measurement)
+        return column if data_type is None else Column(native(column.values, data_type), column.valid)
+
+
+def _converted(runs: RunStatistics, data_type: DataType) -> RunStatistics:
+    """A widening keeps the order of values, and a sum is a DOUBLE for each type. So statistics stay valid."""
+    partials = {name: own if name == "sum" else native(own, data_type) for name, own in runs.partials.items()}
+    return runs._replace(partials=partials)
+
+
+class _DevicesOfFile(FileSource):
+    """The rows of a file that belong to some devices. These all need the same conversions."""
+
+    def __init__(
+        self, access: FileAccess, file: DataFile, index: FileIndex, devices: frozenset[str], keys: WideKeys
+    ) -> None:
+        super().__init__(access, file, index)
+        self._reader = WideningReader(access, file, index, keys)
+        self._devices = devices
+        self._keys = keys
+
+    def parts_of(self, devices: tuple[str, ...]) -> Positions:
+        parts = super().parts_of(devices)
+        is_own = np.fromiter(map(self._devices.__contains__, devices), np.bool_, len(devices))
+        own: Positions = parts[is_own[parts[:, DEVICE]]]
+        return own
+
+    def key_of(self, chunk: Chunk) -> Hashable:
+        """Results that were cached before the widening must not be found."""
+        key = super().key_of(chunk)
+        return None if key is None else (key, self._keys)
+
+
+def file_sources(view: DatabaseView, access: FileAccess) -> Iterator[FileSource]:
+    """The files of a view, oldest first. A file is several sources if its devices need different conversions."""
+    # Most files of a database share the object of their columns.
+    by_columns: dict[int, dict[WideKeys, frozenset[str]]] = {}
+    for file, index in view.files:
+        if view.widened and id(index.columns) not in by_columns:
+            by_columns[id(index.columns)] = _classes_of(view, index)
+        if classes := by_columns.get(id(index.columns)):
+            yield from (_DevicesOfFile(access, file, index, devices, keys) for keys, devices in classes.items())
+        else:
+            yield FileSource(access, file, index)
+
+
+def _classes_of(view: DatabaseView, index: FileIndex) -> dict[WideKeys, frozenset[str]]:
+    """All devices of a view by the conversions that they need. Empty if none needs any."""
+    wanted = frozenset(view.devices)
+    of_store = view.widened.classes_in(zip(index.columns, index.types, strict=True))
+    classes = {keys: devices for keys, devices in of_store.items() if not devices.isdisjoint(wanted)}
+    if classes and (others := wanted.difference(*classes.values())):
+        classes[frozenset()] = others
+    return classes

@@ -1,0 +1,304 @@
+"""The schema of a data group on disk: a file to which each flush appends the changes since the last one.
+
+Every line is a JSON array:
+    ["group", path]                                   creates a database
+    ["drop", path]                                    deletes a database with its series
+    ["series", path, created, measurements, devices]  adds the measurements to each device
+    ["remove", pattern, bucket...]                    deletes series, of these buckets if there are any
+    ["properties", path, pairs]                       replaces the properties of a series
+    ["replace", device, measurement]                  replaces a series that is being widened (format 7)
+`created` is the position of the first series in the order of creation. The others follow, device by device. A
+measurement is [name, type, encoding, compression], followed by a list of pairs if it has properties.
+
+The manifest contains the valid length of the file and its CRC-32. The next flush cuts off the rest after a crash.
+"""
+
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from operator import attrgetter, index, itemgetter
+from typing import Any
+
+from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, SeriesRun, Template
+from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.paths import check_database, check_device, check_series, is_prefix
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
+
+SCHEMA_PREFIX = "schema-"
+_REWRITE_BYTES = 4 * 1024 * 1024
+"""A file is rewritten when it exceeds twice its original size by more than this."""
+
+_ENCODER = json.JSONEncoder(separators=(",", ":"))
+
+_SERIES_OF = attrgetter("path", "created", "template")
+"""The series of a device, as values that never change."""
+
+Change = Sequence[Any]
+"""A line of the file."""
+
+
+@dataclass(frozen=True, slots=True)
+class SchemaMark:
+    """The valid part of the schema file. `compact_bytes` is its size when it was written as a whole."""
+
+    name: str
+    size: int
+    crc32: int
+    compact_bytes: int
+
+    @property
+    def wants_rewrite(self) -> bool:
+        return self.size > 2 * self.compact_bytes + _REWRITE_BYTES
+
+    def after(self, data: bytes) -> "SchemaMark":
+        """The mark of the file with more lines."""
+        return SchemaMark(self.name, self.size + len(data), zlib.crc32(data, self.crc32), self.compact_bytes)
+
+
+# -- changes -----------------------------------------------------------------------------------------------------------
+
+
+class SchemaJournal:
+    """The changes since the last flush."""
+
+    def __init__(self) -> None:
+        self._changes: list[Change] = []
+        self._open: tuple[str, tuple[Measurement, ...], int, list[str]] | None = None
+        """Database, measurements, next number and devices of the last change, if it may get more devices."""
+        self.size_bytes = 0
+        """What the changes will add to the file."""
+
+    def database_created(self, path: str) -> None:
+        self._add(("group", path))
+
+    def database_dropped(self, path: str) -> None:
+        self._add(("drop", path))
+
+    def series_removed(self, pattern: str, buckets: Buckets | None) -> None:
+        self._add(("remove", pattern, *sorted(buckets or ())))
+
+    def properties_changed(self, path: str, props: Properties) -> None:
+        self._add(("properties", path, props))
+
+    def series_replaced(self, device: str, series: Measurement) -> None:
+        self._add(("replace", device, _measurement_json(series)))
+
+    def series_added(self, database: str, created: int, measurements: tuple[Measurement, ...], device: str) -> None:
+        """A device got measurements. The first series has the number `created`."""
+        if self._open is not None:
+            last_database, last_measurements, next_created, devices = self._open
+            if (last_database, next_created) == (database, created) and last_measurements == measurements:
+                devices.append(device)
+                self.size_bytes += len(json.dumps(device)) + len(",")
+                self._open = database, last_measurements, created + len(measurements), devices
+                return
+        devices = [device]
+        self._add(series_change(database, created, measurements, devices))
+        self._open = database, measurements, created + len(measurements), devices
+
+    def run_added(self, database: str, run: SeriesRun) -> None:
+        self._add(series_change(database, *run))
+
+    def take(self) -> Sequence[Change]:
+        """Return the changes since the last call."""
+        changes, self._changes, self._open = self._changes, [], None
+        self.size_bytes = 0
+        return changes
+
+    def _add(self, change: Change) -> None:
+        self._changes.append(change)
+        self.size_bytes += len(encode_changes([change]))
+        self._open = None
+
+
+def series_change(database: str, created: int, measurements: Iterable[Measurement], devices: Sequence[str]) -> Change:
+    return "series", database, created, [_measurement_json(each) for each in measurements], devices
+
+
+def runs_of(series: Iterable[tuple[int, str, Measurement]]) -> tuple[SeriesRun, ...]:
+    """Join series, each with its position in the order of creation and its device. The runs are in that order."""
+    pieces: list[tuple[int, str, list[Measurement]]] = []
+    for created, device, measurement in sorted(series, key=itemgetter(0)):
+        if not pieces or pieces[-1][1] != device or pieces[-1][0] + len(pieces[-1][2]) != created:
+            pieces.append((created, device, []))
+        pieces[-1][2].append(measurement)
+    runs: list[tuple[int, list[Measurement], list[str]]] = []
+    for created, device, own in pieces:
+        if not runs or runs[-1][1] != own or runs[-1][0] + len(own) * len(runs[-1][2]) != created:
+            runs.append((created, own, []))
+        runs[-1][2].append(device)
+    return tuple([SeriesRun(created, tuple(own), tuple(devices)) for created, own, devices in runs])
+
+
+def apply_change(tree: SchemaTree, change: Any) -> None:
+    """Apply one line. An invalid line raises `ValueError`, `KeyError`, `TypeError` or `RequestError`."""
+    match change:
+        case ["group", str(path)]:
+            check_database(path)
+            tree.add_database(path)
+        case ["drop", str(path)]:
+            tree.remove_database(path)
+        case ["remove", str(pattern), *buckets]:
+            tree.remove_series(list(tree.matching(Pattern.parse(pattern), frozenset(buckets) or None)))
+        case ["properties", str(path), [*pairs]]:
+            tree.change_properties(path, _properties(pairs))
+        case ["replace", str(device), [*fields]]:
+            tree.replace_series(device, _measurement(fields))
+        case ["series", str(database), *fields]:
+            run = _run(database, *fields)
+            for here in filter(None, map(tree.devices.get, run.devices)):
+                if any(each.name in here.template.measurements for each in run.measurements):
+                    raise ValueError(f"a series of {here.path} is created twice")
+            tree.add_run(database, run)
+        case _:
+            raise ValueError(f"no change of a schema: {str(change)[:100]}")
+
+
+def _run(database: str, created: Any, measurements: Any, devices: Any) -> SeriesRun:
+    run = SeriesRun(index(created), tuple(map(_measurement, measurements)), tuple(map(str, devices)))
+    for each in run.measurements:
+        check_series(f"{database}.{each.name}")
+    for device in run.devices:
+        check_device(device)
+        if not is_prefix(database, device):
+            raise ValueError(f"{device} does not lie in {database}")
+    if not run.size or len({*run.devices}) < len(run.devices):
+        raise ValueError(f"a change of {database} creates no series, or one twice")
+    return run
+
+
+def _measurement_json(each: Measurement) -> list[Any]:
+    found: list[Any] = [each.name, int(each.data_type), int(each.encoding), int(each.compression)]
+    if each.props:
+        found.append([list(pair) for pair in each.props])
+    return found
+
+
+def _measurement(found: Any) -> Measurement:
+    name, data_type, encoding, compression, *props = found
+    pairs = _properties(props[0]) if props else ()
+    return Measurement(str(name), DataType(data_type), Encoding(encoding), Compression(compression), pairs)
+
+
+def _properties(pairs: Any) -> Properties:
+    return tuple((str(key), str(value)) for key, value in pairs)
+
+
+# -- the file ----------------------------------------------------------------------------------------------------------
+
+
+def append_changes(disk: Disk, directory: str, mark: SchemaMark, changes: Iterable[Change]) -> SchemaMark:
+    """Append changes durably. They count once a manifest contains the new mark.
+
+    Raise `Corruption` if the file is missing or cut off.
+    """
+    data = encode_changes(changes)
+    if not data:
+        return mark
+    path = f"{directory}/{mark.name}"
+    if mark.size and not read_stored(disk, path, mark.size - 1, 1):
+        raise Corruption(path, disk.size(path), f"the file is cut off; it had {mark.size} bytes")
+    file = disk.append(path, truncate_to=mark.size)
+    try:
+        file.write(data)
+        file.sync()
+    finally:
+        file.close()
+    return mark.after(data)
+
+
+def write_schema(disk: Disk, directory: str, number: int, changes: Iterable[Change]) -> SchemaMark:
+    """Write a whole schema to a new file."""
+    name = f"{SCHEMA_PREFIX}{number}"
+    data = encode_changes(changes)
+    disk.write_durably(f"{directory}/{name}", data)
+    return SchemaMark(name, len(data), zlib.crc32(data), len(data))
+
+
+def load_schema(disk: Disk, directory: str, mark: SchemaMark | None) -> SchemaTree:
+    """Load the schema that a manifest names. Raise `Corruption` if it is damaged."""
+    if mark is None:
+        return SchemaTree()
+    return decode_schema(read_schema_file(disk, directory, mark), f"{directory}/{mark.name}")
+
+
+def read_schema_file(disk: Disk, directory: str, mark: SchemaMark, *, uncached: bool = False) -> bytes:
+    """The valid part of the file. Raise `Corruption` if it differs from its mark."""
+    path = f"{directory}/{mark.name}"
+    data = read_stored(disk, path, 0, mark.size, uncached=uncached)
+    if (len(data), zlib.crc32(data)) != (mark.size, mark.crc32):
+        raise Corruption(path, 0, f"the checksum or length of the first {mark.size} bytes is wrong")
+    return data
+
+
+def decode_schema(data: bytes, path: str) -> SchemaTree:
+    """Apply all lines of a file. Raise `Corruption` for an invalid one."""
+    tree = SchemaTree()
+    offset = 0
+    for line in data.splitlines(keepends=True):
+        try:
+            apply_change(tree, json.loads(line))
+        except (ValueError, KeyError, TypeError, RecursionError, RequestError) as error:
+            raise Corruption(path, offset, str(error)) from error
+        offset += len(line)
+    return tree
+
+
+def whole_schema(series: Mapping[str, Iterable[SeriesRun]]) -> Iterator[Change]:
+    """The changes that create databases with these series."""
+    for path in sorted(series):
+        yield "group", path
+        yield from (series_change(path, *run) for run in series[path])
+
+
+def encode_changes(changes: Iterable[Change]) -> bytes:
+    return "".join([_ENCODER.encode(change) + "\n" for change in changes]).encode("ascii")
+
+
+def decoded_runs(database: str, changes: Any) -> tuple[SeriesRun, ...]:
+    """Decode results of `series_change`. Raise `MalformedInput` for other changes."""
+    runs: list[SeriesRun] = []
+    runs_of_name: dict[str, list[int]] = {}
+    for change in changes:
+        if change[:2] != ["series", database]:
+            raise MalformedInput(f"{database}: no series: {str(change)[:100]}")
+        runs.append(run := _run(*change[1:]))
+        for each in run.measurements:
+            runs_of_name.setdefault(each.name, []).append(len(runs) - 1)
+    # A short run can stand for millions of series. So no set has them all, and names of the same runs are checked once.
+    for numbers, name in {tuple(numbers): name for name, numbers in runs_of_name.items()}.items():
+        devices: set[str] = set()
+        for number in numbers:
+            if not devices.isdisjoint(runs[number].devices):
+                raise MalformedInput(f"{database}: a series {name} is created twice")
+            devices.update(runs[number].devices)
+    return tuple(runs)
+
+
+def runs_in(tree: SchemaTree, database: str, buckets: Buckets | None = None) -> tuple[SeriesRun, ...]:
+    """The series of a database, or of some buckets. Another thread may change the other ones meanwhile."""
+    devices = list(tree.databases.get(database, {}).values())
+    return _runs_of_devices(_SERIES_OF(device) for device in devices if is_in(device.path, buckets))
+
+
+def frozen_schema(tree: SchemaTree) -> Iterator[Change]:
+    """The changes that create a tree as it is now. The call is quick, and any thread may read the result later."""
+    devices = {path: list(map(_SERIES_OF, own.values())) for path, own in tree.databases.items()}
+
+    def changes() -> Iterator[Change]:
+        yield from whole_schema({path: _runs_of_devices(own) for path, own in devices.items()})
+
+    return changes()
+
+
+def _runs_of_devices(devices: Iterable[tuple[str, Sequence[int], Template]]) -> tuple[SeriesRun, ...]:
+    return runs_of(
+        (created, path, measurement)
+        for path, positions, template in devices
+        for created, measurement in zip(positions, template.measurements.values(), strict=False)
+    )

@@ -1,0 +1,348 @@
+"""Lists and counts the matches of a pattern in a database. Only what is taken from a list is looked at."""
+
+import itertools
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from enum import IntEnum
+from functools import cached_property, lru_cache, reduce
+from heapq import heappop, heappush
+from itertools import chain, groupby, pairwise
+from math import inf
+from typing import NamedTuple
+
+from iotdb_cluster.storage.timeseries.schema.child_order import children_in_hash_order
+from iotdb_cluster.storage.timeseries.schema.tree import (
+    NO_BRANCH,
+    NO_MEASUREMENTS,
+    Branch,
+    SchemaTree,
+    SimilarLeaves,
+    Template,
+    measurement_of,
+    schema_of,
+)
+from iotdb_cluster.types.hash_order import in_hash_order
+from iotdb_cluster.types.paths import nodes_of, series_path, split_series
+from iotdb_cluster.types.patterns import Pattern, Places
+from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
+
+HASH_ORDER_MAX = 1_000
+"""A node with more children lists them in the order of creation, so that the first ones are found without a sort."""
+
+_CACHED_TEMPLATES = 4_096
+_CHILDREN_AT_ONCE = 1_024
+_JOINED_SERIES = 4_096
+"""A row of several devices has at most so many series, so that readers can keep their batches small."""
+
+
+class Kind(IntEnum):
+    """What a node of the tree is. The numbers are sent to other nodes."""
+
+    INTERNAL = 0
+    DEVICE = 1
+    ALIGNED_DEVICE = 2
+    SERIES = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """Asks for the matching series or devices, or with INTERNAL for all matching nodes."""
+
+    pattern: str
+    matches_below: bool
+    kind: Kind
+    in_creation_order: bool = True
+    """Otherwise in a walk through the tree, with the children of a node in hash order."""
+    summed_level: int | None = None
+    """From this level down, one row may stand for many matches at and below its path."""
+    limit: int | None = None
+    """No more rows will be taken."""
+    by_path: bool = False
+    """Instead of both orders: by the nodes of the device, then by creation. Such lists of groups can be merged."""
+    in_runs: bool = False
+    """One row stands for consecutive series of one device, so that the work depends on devices and not on series."""
+    joins_devices: bool = False
+    """With `in_runs`, one row may stand for consecutive devices with the same run. Other nodes are never asked for
+    this, and it has no effect with `by_path`."""
+
+
+class Listed(NamedTuple):
+    """A match, or some. Rows compare in the order of creation."""
+
+    created: int
+    path: str
+    kind: Kind
+    matches: int = 1
+    schema: TimeseriesSchema | None = None
+    run: tuple[Measurement, ...] = ()
+    """For `in_runs`: these series of the device at `path`. Similar devices mostly share this object."""
+    more_devices: Sequence[str] = ()
+    """For `joins_devices`: the devices that follow with the same run."""
+
+    def single_series(self) -> Iterator["Listed"]:
+        """A row for each series of a run."""
+        for measurement in self.run:
+            schema = schema_of(self.path, measurement)
+            yield Listed(self.created, schema.path, Kind.SERIES, 1, schema)
+
+    def as_run(self) -> "Listed":
+        """The row of one series as a run."""
+        assert self.schema is not None, "only series form runs"
+        return Listed(self.created, split_series(self.path)[0], Kind.SERIES, 1, None, (measurement_of(self.schema),))
+
+
+_Source = tuple[int, Iterator[Listed]]
+"""Sorted rows, after a lower bound for their creation."""
+
+
+def listed(tree: SchemaTree, lock: AbstractContextManager[object], database: str, listing: Listing) -> Iterator[Listed]:
+    """The rows of one database. For any thread. A change of the schema meanwhile may or may not be seen."""
+    nodes = nodes_of(database)
+    start = Pattern.of_statement(listing.pattern, matches_below=listing.matches_below).start()
+    return _Walk(tree, lock, listing).at(database, len(nodes) - 1, reduce(Places.after, nodes, start), 0)
+
+
+def total(rows: Iterable[Listed]) -> int:
+    return sum(row.matches for row in rows)
+
+
+class _Matches:
+    """The measurements of a template that a pattern matches. An alias counts if no series has that name."""
+
+    def __init__(self, template: Template, places: Places) -> None:
+        self._template = template
+        self._runs: dict[tuple[int, int], tuple[Measurement, ...]] = {}
+        self.names: Collection[str] = template.measurements
+        """In the order of creation."""
+        if not places.matches_all_below:
+            last = places.last_name
+            aliased = None if last in template.measurements else template.aliases.get(last)
+            self.names = {
+                name: None for name in template.measurements if places.after(last if name == aliased else name).is_match
+            }
+
+    @cached_property
+    def in_creation_order(self) -> tuple[Measurement, ...]:
+        return tuple([self._template.measurements[name] for name in self.names])
+
+    @cached_property
+    def in_hash_order(self) -> tuple[Measurement, ...]:
+        """For a device without children. The order depends on the number of all names, not only of those that match."""
+        every = self._template.measurements
+        return tuple([every[name] for name in in_hash_order(every) if name in self.names])
+
+    def runs(self, created: Sequence[int]) -> Iterator[tuple[int, tuple[Measurement, ...]]]:
+        """The matches in the order of creation, divided where other series may have been created in between.
+
+        `created` has the positions of all series of a device. Each run comes with that of its first series.
+        """
+        if not self.names:
+            return
+        if created[-1] - created[0] < len(created):
+            yield created[0], self.in_creation_order
+            return
+        own = [created[self._template.positions[name]] for name in self.names]
+        gaps = [at for at in range(1, len(own)) if own[at] != own[at - 1] + 1]
+        for low, high in pairwise([0, *gaps, len(own)]):
+            yield own[low], self._runs.setdefault((low, high), self.in_creation_order[low:high])
+
+
+class _Node(NamedTuple):
+    """A node of the tree, as it was at one moment of a walk."""
+
+    path: str
+    level: int
+    places: Places
+    template: Template
+    created: Sequence[int]
+    branch: Branch
+
+
+class _Leaves(NamedTuple):
+    """Devices without children that have the same template and matches."""
+
+    matches: _Matches
+    devices: SimilarLeaves
+
+
+class _Walk:
+    def __init__(self, tree: SchemaTree, lock: AbstractContextManager[object], listing: Listing) -> None:
+        self._tree = tree
+        self._lock = lock
+        self._listing = listing
+        self._matches = lru_cache(_CACHED_TEMPLATES)(_Matches)
+
+    def at(self, path: str, level: int, places: Places, first: int) -> Iterator[Listed]:
+        """The rows at and below a node. Nothing there was created before `first`."""
+        if not places.counts:
+            return
+        with self._lock:
+            device, branch = self._tree.devices.get(path), self._tree.branches.get(path, NO_BRANCH)
+            template, created = (NO_MEASUREMENTS, ()) if device is None else (device.template, device.created)
+            children = branch.oldest_first()
+        listing, wanted = self._listing, self._listing.kind
+        own: list[Listed] = []
+        if wanted is not Kind.SERIES and places.is_match and (device or (children and wanted is Kind.INTERNAL)):
+            kind = Kind.INTERNAL if device is None else Kind.ALIGNED_DEVICE if template.is_aligned else Kind.DEVICE
+            own = [Listed(created[0] if created else first, path, kind)]
+        matches = self._matches(NO_MEASUREMENTS if wanted is Kind.DEVICE else template, places)
+        # An inner node that does not match itself cannot stand for the nodes below it.
+        can_be_summed = bool(own) or wanted is not Kind.INTERNAL
+        if listing.summed_level is not None and level >= listing.summed_level and can_be_summed:
+            count = len(own) + len(matches.names)
+            if places.matches_all_below:
+                count += branch.devices if wanted is Kind.DEVICE else branch.series
+                children = []
+            own = [Listed(first, path, wanted, count)] if count else []
+            matches = self._matches(NO_MEASUREMENTS, places)
+        if children and (only := places.only_names) is not None:
+            children = [child for name in only if (child := series_path(path, name)) in branch.children]
+        node = _Node(path, level, places, template, created, branch)
+        if listing.by_path:
+            yield from chain(own, self._in_creation_order(node, matches))
+            yield from self._one_after_the_other(node, sorted(children))
+        elif listing.in_creation_order or len(created) + len(branch.children) > HASH_ORDER_MAX:
+            rows = chain(own, self._in_creation_order(node, matches))
+            yield from _merged(rows, self._sources(node, children, are_merged=True)) if children else rows
+        else:
+            yield from own
+            yield from self._in_hash_order(node, matches, children)
+
+    def _one_after_the_other(self, node: _Node, children: Sequence[str]) -> Iterator[Listed]:
+        return chain.from_iterable(rows for _, rows in self._sources(node, children, are_merged=False))
+
+    def _sources(self, node: _Node, children: Sequence[str], *, are_merged: bool) -> Iterator[_Source]:
+        """The rows of some children, in their order. `are_merged`: the caller sorts them by creation.
+
+        Most children are devices without children of their own. If each needs only a run or a sum, then consecutive
+        ones with the same template share a source. That saves nearly all the work of the walk.
+        """
+        listing, numbers = self._listing, node.branch.children
+        is_summed = listing.summed_level is not None and node.level >= listing.summed_level
+        in_runs = listing.in_runs and listing.summed_level is None
+        if listing.kind is not Kind.SERIES or not (is_summed or in_runs):
+            yield from ((numbers.get(child, 0), self._below(node, child)) for child in children)
+            return
+        for paths, leaves in self._similar(node, children):
+            first = numbers.get(paths[0], 0)
+            if leaves is None:
+                yield from ((numbers.get(child, 0), self._below(node, child)) for child in paths)
+            elif not leaves.matches.names:
+                continue
+            elif is_summed:
+                yield first, iter([Listed(first, node.path, Kind.SERIES, len(paths) * len(leaves.matches.names))])
+            else:
+                rows = self._runs_of(paths, leaves, are_merged=are_merged)
+                yield first, iter(sorted(rows) if are_merged else rows)
+
+    def _similar(self, node: _Node, children: Sequence[str]) -> Iterator[tuple[Sequence[str], _Leaves | None]]:
+        """Divide children into consecutive leaves with the same matches, and others, which come with None."""
+        for begin in range(0, len(children), _CHILDREN_AT_ONCE):
+            some = children[begin : begin + _CHILDREN_AT_ONCE]
+            every_places = node.places.after_each(node.path, some)
+            # The last batch may still grow, and a pattern may tell the names of a batch apart.
+            may_be_kept = every_places.count(every_places[0]) == _CHILDREN_AT_ONCE
+            with self._lock:
+                kept = node.branch.kept_leaves(children, begin) if may_be_kept else None
+                if kept is None:
+                    templates, created = self._leaves_among(some)
+                    if may_be_kept and templates[0] and templates.count(templates[0]) == len(some):
+                        kept = SimilarLeaves(templates[0], created)
+                        node.branch.keep_leaves(children, begin, kept)
+            if kept is not None:
+                yield some, _Leaves(self._matches(kept.template, every_places[0]), kept)
+                continue
+            high = 0
+            for (template, places), equal in groupby(zip(templates, every_places, strict=True)):
+                low, high = high, high + len(list(equal))
+                leaves = None
+                if template is not None:
+                    leaves = _Leaves(self._matches(template, places), SimilarLeaves(template, created[low:high]))
+                yield some[low:high], leaves
+
+    def _leaves_among(self, children: Sequence[str]) -> tuple[list[Template | None], list[Sequence[int]]]:
+        """The template of each child, and the positions of its series. A child with children has neither."""
+        devices, branches = self._tree.devices, self._tree.branches
+        leaves = [None if child in branches else devices.get(child) for child in children]
+        return [leaf.template if leaf else None for leaf in leaves], [leaf.created if leaf else () for leaf in leaves]
+
+    def _runs_of(self, paths: Sequence[str], leaves: _Leaves, *, are_merged: bool) -> list[Listed]:
+        """The same series as `at` lists for each of these devices."""
+        listing = self._listing
+        matches = leaves.matches
+        created = leaves.devices.created
+        is_hashed = not (listing.by_path or listing.in_creation_order or len(created[0]) > HASH_ORDER_MAX)
+        may_join = listing.joins_devices and not listing.by_path
+        if may_join and ((is_hashed and not are_merged) or leaves.devices.were_created_in_turn):
+            run = matches.in_hash_order if is_hashed else matches.in_creation_order
+            step = max(1, _JOINED_SERIES // len(run))
+            shares = [(created[low][0], paths[low : low + step]) for low in range(0, len(paths), step)]
+            return [
+                Listed(first, own[0], Kind.SERIES, len(own) * len(run), None, run, own[1:]) for first, own in shares
+            ]
+        return [
+            Listed(first, path, Kind.SERIES, len(run), None, run)
+            for path, own in zip(paths, created, strict=True)
+            for first, run in ([(own[0], matches.in_hash_order)] if is_hashed else matches.runs(own))
+        ]
+
+    def _below(self, node: _Node, child: str) -> Iterator[Listed]:
+        places = node.places.after(child[len(node.path) + 1 :])
+        return self.at(child, node.level + 1, places, node.branch.children.get(child, 0))
+
+    def _series(self, node: _Node, name: str) -> Listed:
+        measurement, created = node.template.measurements[name], node.created[node.template.positions[name]]
+        if self._listing.in_runs:
+            return Listed(created, node.path, Kind.SERIES, 1, None, (measurement,))
+        schema = schema_of(node.path, measurement)
+        return Listed(created, schema.path, Kind.SERIES, 1, schema)
+
+    def _in_creation_order(self, node: _Node, matches: _Matches) -> Iterable[Listed]:
+        if not self._listing.in_runs:
+            return (self._series(node, name) for name in matches.names)
+        return [Listed(first, node.path, Kind.SERIES, len(run), None, run) for first, run in matches.runs(node.created)]
+
+    def _in_hash_order(self, node: _Node, matches: _Matches, children: Sequence[str]) -> Iterator[Listed]:
+        """The series and the rows of the children of a node, mixed by their names."""
+        if self._listing.in_runs and not node.branch.children:
+            if run := matches.in_hash_order:
+                yield Listed(node.created[0], node.path, Kind.SERIES, len(run), None, run)
+            return
+        if not node.created and len(children) == len(node.branch.children):
+            yield from self._one_after_the_other(node, children_in_hash_order(node.path, children))
+            return
+        begin = len(node.path) + 1
+        wanted = {child[begin:]: child for child in children}
+        # The children are copied first, because another thread may add one.
+        names = {*node.template.measurements, *[child[begin:] for child in [*node.branch.children]]}
+        for name in in_hash_order(names):
+            if name in matches.names:
+                yield self._series(node, name)
+            if name in wanted:
+                yield from self._below(node, wanted[name])
+
+
+def _merged(rows: Iterator[Listed], later: Iterable[_Source]) -> Iterator[Listed]:
+    """Merge sorted rows. The `later` ones come with rising lower bounds, and none is begun before it is needed."""
+    waiting: list[tuple[Listed, int, Iterator[Listed]]] = []
+    # The sums of a node's own series and of its children may be equal rows, and sources cannot be compared.
+    tie_breakers = itertools.count()
+
+    def take_from(source: Iterator[Listed]) -> None:
+        if (row := next(source, None)) is not None:
+            heappush(waiting, (row, next(tie_breakers), source))
+
+    take_from(rows)
+    for first, source in chain(later, [(inf, iter(()))]):
+        while waiting and waiting[0][0].created < first:
+            row, _, earlier = heappop(waiting)
+            yield row
+            # Usually many rows of one source follow each other. They need not pass through the heap.
+            end = min(first, waiting[0][0].created) if waiting else first
+            for row in earlier:
+                if row.created >= end:
+                    heappush(waiting, (row, next(tie_breakers), earlier))
+                    break
+                yield row
+        take_from(source)

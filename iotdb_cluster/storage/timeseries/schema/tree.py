@@ -1,0 +1,612 @@
+"""The schema of a data group: databases, devices and series. It decides what may be created."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property, lru_cache
+from itertools import takewhile
+from operator import attrgetter, itemgetter
+from typing import NamedTuple
+from weakref import WeakValueDictionary, ref
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
+from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.buckets import Buckets, is_in
+from iotdb_cluster.types.old_wording import below_series
+from iotdb_cluster.types.paths import (
+    ROOT,
+    WILDCARD,
+    check_database,
+    check_series,
+    is_prefix,
+    nodes_of,
+    series_path,
+    split_series,
+)
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
+from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties, TimeseriesSchema
+from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM, keeping_widening, watch_of
+
+_MAX_SHAPES = 64
+_LAYOUTS_MAX_BYTES = 16 << 20
+_MOST_SHARED = 64
+"""Larger templates are not kept for other devices, because a device that grows series by series creates many."""
+
+_PATH_OF = attrgetter("path")
+_TEMPLATE_OF = attrgetter("template")
+_TYPES_OF = attrgetter("types")
+_NAME_OF = itemgetter(0)
+
+Measurements = tuple[str | None, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Series:
+    """A series and its position in the order of creation."""
+
+    schema: TimeseriesSchema
+    created: int
+
+
+class SeriesRun(NamedTuple):
+    """The same measurements of some devices. They were created device by device, from the position `created` on."""
+
+    created: int
+    measurements: tuple[Measurement, ...]
+    devices: tuple[str, ...]
+
+    @property
+    def size(self) -> int:
+        return len(self.measurements) * len(self.devices)
+
+
+class Template:
+    """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
+
+    def __init__(
+        self,
+        measurements: Mapping[str, Measurement],
+        parent: "Template | None" = None,
+        aliases: Mapping[str, str] | None = None,
+    ) -> None:
+        self.measurements = measurements
+        """In the order of their creation."""
+        self.aliases = _aliases(measurements.values()) if aliases is None else aliases
+        """The names of series by their aliases."""
+        self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
+        self.types = measurements
+        """For checks of names and types only. Devices that differ in nothing but tags share this object."""
+        if len(measurements) <= _MOST_SHARED and any(each.props for each in measurements.values()):
+            self.types = _plain(
+                tuple([(name, each.data_type, _first_type(each)) for name, each in measurements.items()])
+            )
+        self._derived: WeakValueDictionary[object, Template] = WeakValueDictionary()
+        self._latest: tuple[object, ref[Template]] | None = None
+        """The last call of `with_more` and its result. Similar devices are often created one after the other."""
+        # Keeps the parents alive, so that the next device with these measurements finds the same templates. A parent
+        # has fewer measurements. So a device whose series change again and again does not keep all earlier templates.
+        self._parent = parent
+
+    @cached_property
+    def positions(self) -> Mapping[str, int]:
+        return {name: at for at, name in enumerate(self.measurements)}
+
+    @cached_property
+    def is_aligned(self) -> bool:
+        return any((ALIGNED, "true") in each.props for each in self.measurements.values())
+
+    def with_more(self, measurements: tuple[Measurement, ...]) -> "Template":
+        """The template for a device that also gets these measurements."""
+        if self._latest is not None and self._latest[0] is measurements and (latest := self._latest[1]()) is not None:
+            return latest
+        found = self._derived.get(measurements)
+        if found is None:
+            together = {**self.measurements, **{each.name: each for each in measurements}}
+            are_new = len(together) == len(self.measurements) + len(measurements)
+            parent = self if len(self.measurements) < len(together) <= _MOST_SHARED else None
+            found = Template(together, parent, {**self.aliases, **_aliases(measurements)} if are_new else None)
+            self._derived[measurements] = found
+        self._latest = measurements, ref(found)
+        return found
+
+    def without(self, name: str) -> "Template":
+        """The template for a device that loses a measurement."""
+        found = self._derived.get(name)
+        if found is None:
+            left = {each: measurement for each, measurement in self.measurements.items() if each != name}
+            found = self._derived[name] = Template(left)
+        return found
+
+
+@lru_cache(256)
+def _plain(heads: tuple[tuple[str, DataType, Properties], ...]) -> Mapping[str, Measurement]:
+    return {name: Measurement(name, data_type, props=props) for name, data_type, props in heads}
+
+
+def _first_type(series: Measurement) -> Properties:
+    """The only property that decides which types a series takes."""
+    return tuple([pair for pair in series.props if pair[0] == WIDENED_FROM]) if series.props else ()
+
+
+def _watched_names(measurements: Iterable[Measurement]) -> set[str]:
+    return {each.name for each in measurements if watch_of(each) is not None}
+
+
+def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
+    return {value: each.name for each in measurements for key, value in each.props if key == ALIAS}
+
+
+NO_MEASUREMENTS = Template({})
+
+
+class Device:
+    """A device and its series. Changed by one thread, under the store's lock."""
+
+    __slots__ = ("created", "database", "path", "template")
+
+    def __init__(self, path: str, database: str) -> None:
+        self.path = path
+        self.database = database
+        self.template = NO_MEASUREMENTS
+        self.created: Sequence[int] = ()
+        """The position of each series in the order of creation. Sorted like the measurements of the template."""
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        return nodes_of(self.path)
+
+    def series(self, name: str) -> Series:
+        template = self.template
+        return Series(schema_of(self.path, template.measurements[name]), self.created[template.positions[name]])
+
+    def add(self, measurements: tuple[Measurement, ...], created: Sequence[int]) -> None:
+        """Add series. `created` holds their positions in the order of creation."""
+        self.template = self.template.with_more(measurements)
+        self.created = (*self.created, *created) if self.created else created
+
+    def replace(self, measurement: Measurement) -> None:
+        """Replace the measurement of the same name. It keeps its place in the order of creation."""
+        self.template = self.template.with_more((measurement,))
+
+    def remove(self, name: str) -> None:
+        places = zip(self.template.measurements, self.created, strict=True)
+        self.created = tuple(place for each, place in places if each != name)
+        self.template = self.template.without(name)
+
+    def series_named(self, wanted: str, *, or_alias: bool) -> Sequence[Series]:
+        """The series with this name, or with this alias if there is none. All for a wildcard."""
+        names = self.template.measurements
+        if wanted == WILDCARD:
+            return [self.series(name) for name in names]
+        if or_alias and wanted not in names:
+            wanted = self.template.aliases.get(wanted, wanted)
+        return (self.series(wanted),) if wanted in names else ()
+
+    def matching(self, pattern: Pattern) -> list[str]:
+        """The measurements that match, sorted."""
+        wanted = pattern.measurement_of(self.nodes)
+        if wanted is None:
+            return []
+        if wanted == WILDCARD:
+            return sorted(self.template.measurements)
+        return [wanted] if wanted in self.template.measurements else []
+
+
+@dataclass(frozen=True)
+class SimilarLeaves:
+    """Devices without children that have the same template."""
+
+    template: Template
+    created: Sequence[Sequence[int]]
+    """The positions of the series of each device in the order of creation."""
+
+    @cached_property
+    def were_created_in_turn(self) -> bool:
+        """True if they were created one whole device after the other, with no other series in between."""
+        width, first = len(self.created[0]), self.created[0][0]
+        ends = range(first + width - 1, first + width * len(self.created), width)
+        return all(own[-1] == end and own[0] == end - width + 1 for own, end in zip(self.created, ends, strict=True))
+
+
+class Branch:
+    """A node of the tree with devices below it. Changed by one thread, under the store's lock."""
+
+    __slots__ = ("_kept_leaves", "_kept_until", "_oldest_first", "children", "devices", "series")
+
+    def __init__(self) -> None:
+        self.children: dict[str, int] = {}
+        """The paths of the devices and branches directly below. No series in one was created before its number."""
+        self.devices = self.series = 0
+        """The devices on all levels below, and their series."""
+        self._oldest_first: list[str] | None = []
+        self._kept_leaves: dict[int, SimilarLeaves] = {}
+        """What listings have found from some positions of `oldest_first` on. A new child leaves these valid."""
+        self._kept_until = 0
+        """No child with a greater number is among the kept leaves."""
+
+    def oldest_first(self) -> Sequence[str]:
+        """The children, sorted by their numbers. The result may grow while it is read."""
+        if self._oldest_first is None:
+            self._oldest_first = sorted(self.children, key=self.children.__getitem__)
+        return self._oldest_first
+
+    def kept_leaves(self, children: Sequence[str], begin: int) -> SimilarLeaves | None:
+        """What `keep_leaves` has got for these children, unless one of them has changed since."""
+        return self._kept_leaves.get(begin) if children is self._oldest_first else None
+
+    def keep_leaves(self, children: Sequence[str], begin: int, leaves: SimilarLeaves) -> None:
+        """Note that the children from `begin` on are these leaves. Any thread may call this under the store's lock."""
+        if children is self._oldest_first:
+            last = children[begin + len(leaves.created) - 1]
+            self._kept_leaves[begin] = leaves
+            self._kept_until = max(self._kept_until, self.children[last])
+
+    def forget_leaves(self) -> None:
+        self._kept_leaves.clear()
+        self._kept_until = 0
+
+    def add(self, child: str, created: int) -> None:
+        """A series was created at or below a child."""
+        known, order = self.children.get(child), self._oldest_first
+        if known is None and order is not None and (not order or self.children[order[-1]] < created):
+            self.children[child] = created
+            order.append(child)
+        elif known is None or created < known:
+            self.children[child] = created
+            self._oldest_first = None
+            self.forget_leaves()
+        elif known <= self._kept_until:
+            self.forget_leaves()
+
+    def remove(self, child: str) -> None:
+        del self.children[child]
+        self._oldest_first = None
+
+
+NO_BRANCH = Branch()
+
+
+def schema_of(device: str, measurement: Measurement) -> TimeseriesSchema:
+    return TimeseriesSchema(
+        series_path(device, measurement.name),
+        measurement.data_type,
+        measurement.encoding,
+        measurement.compression,
+        measurement.props,
+    )
+
+
+def measurement_of(schema: TimeseriesSchema) -> Measurement:
+    """A series without its device."""
+    name = split_series(schema.path)[1]
+    return Measurement(name, schema.data_type, schema.encoding, schema.compression, schema.props)
+
+
+class DeviceKinds(NamedTuple):
+    """The series of some devices, of which thousands often have the same ones."""
+
+    kinds: Sequence[Mapping[str, Measurement]]
+    """The different sets of series, by measurement."""
+    kind_of: NDArray[np.intp]
+    """For each device, the position of its series in `kinds`."""
+
+
+def device_kinds(known: Sequence[Mapping[str, Measurement]]) -> DeviceKinds:
+    """Group devices by their series. Similar devices share one mapping."""
+    kinds = dict(zip(map(id, known), known, strict=True))
+    if len(kinds) == 1:
+        return DeviceKinds(known[:1], np.zeros(len(known), np.intp))
+    numbers = {key: number for number, key in enumerate(kinds)}
+    return DeviceKinds(tuple(kinds.values()), np.array([numbers[id(each)] for each in known], np.intp))
+
+
+ColumnKeys = tuple[tuple[str, DataType | None], ...]
+
+
+class CheckedLayout(NamedTuple):
+    """How the devices and columns of a block fit the schema."""
+
+    devices: tuple[str, ...]
+    """The schema's own objects for the names. Blocks in memory share them, as they may outweigh the values."""
+    missing: Mapping[int, NDArray[np.bool_]]
+    """By the position of a column: True for each device without such a series. Only for columns with such devices."""
+
+
+def _have_all(devices: Iterable[Device], keys: ColumnKeys) -> bool:
+    """True if each device has a series of each name and type. The loops are over kinds, not over devices."""
+    all_types = list(map(_TYPES_OF, set(map(_TEMPLATE_OF, devices))))
+    for known in dict(zip(map(id, all_types), all_types, strict=True)).values():
+        for name, data_type in keys:
+            if name not in known or known[name].data_type is not data_type:
+                return False
+    return True
+
+
+class SchemaTree:
+    """Databases, devices, series. Databases do not nest, and nothing is created below a series."""
+
+    def __init__(self) -> None:
+        self.databases: dict[str, dict[str, Device]] = {}
+        self.devices: dict[str, Device] = {}
+        self.next_created = 1
+        self.version = object()
+        """Another object after each change of a series."""
+        self._layouts: BoundedCache[tuple[Sequence[str], ColumnKeys], CheckedLayout] = BoundedCache(_LAYOUTS_MAX_BYTES)
+        """Results of `checked` since the last change of a series."""
+        self.branches: dict[str, Branch] = {}
+        self.watched: dict[str, frozenset[str]] = {}
+        """By device, the measurements that are watched for integers that DOUBLE would round."""
+        self._wide_keys: dict[str, WideKeys] = {}
+        self._widened: WidenedSeries | None = NONE_WIDENED
+        """A copy of `_wide_keys` for other threads. None until it is needed after a change."""
+
+    @property
+    def widened(self) -> WidenedSeries:
+        """The caller holds the store's lock, or is the thread that changes the schema."""
+        if self._widened is None:
+            self._widened = WidenedSeries(dict(self._wide_keys))
+        return self._widened
+
+    @property
+    def change_count(self) -> int:
+        """Grows with each series that is created, widened or deleted. It is the same after a restart."""
+        created = self.next_created - 1
+        deleted = created - self.branches.get(ROOT, NO_BRANCH).series
+        return created + deleted
+
+    def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
+        """The series of some devices. For any thread, without a lock."""
+        here = map(self.devices.get, devices)
+        return device_kinds([(NO_MEASUREMENTS if each is None else each.template).types for each in here])
+
+    def checked(self, devices: tuple[str, ...], keys: ColumnKeys) -> CheckedLayout:
+        """Compare devices and columns with the schema, once for each kind of device. For any thread, without a lock."""
+        layouts = self._layouts  # a change during this call replaces it, so that nothing outdated is kept
+        found = layouts.get((devices, keys))
+        if found is not None:
+            return found
+        here = list(filter(None, map(self.devices.get, devices)))
+        if len(here) < len(devices):
+            # This is not kept, because the new devices are about to change the schema.
+            return CheckedLayout(devices, self._missing_series(devices, keys))
+        missing = {} if _have_all(here, keys) else self._missing_series(devices, keys)
+        size = 500 + sum(map(len, devices)) + (70 + len(missing)) * len(devices)
+        size += 250 * len(keys) + sum(map(len, map(_NAME_OF, keys)))
+        return layouts.put((devices, keys), CheckedLayout(tuple(map(_PATH_OF, here)), missing), size)
+
+    def _missing_series(self, devices: tuple[str, ...], keys: ColumnKeys) -> dict[int, NDArray[np.bool_]]:
+        kinds, kind_of = self.kinds_of(devices)
+        missing: dict[int, NDArray[np.bool_]] = {}
+        for at, (name, data_type) in enumerate(keys):
+            lacks = [name not in known or known[name].data_type is not data_type for known in kinds]
+            if any(lacks):
+                missing[at] = np.array(lacks)[kind_of]
+        return missing
+
+    def check_new_database(self, path: str) -> bool:
+        """True if the database must be created, False if it exists. Raise an error if it is not allowed."""
+        check_database(path)
+        if path in self.databases:
+            return False
+        for other in sorted(self.databases):
+            if is_prefix(other, path):
+                raise MetadataRefused(f"database {path}: lies inside the database {other}")
+            if is_prefix(path, other):
+                raise PathExists(f"database {path}: above the database {other}")
+        return True
+
+    def add_database(self, path: str) -> None:
+        """Add a database that `check_new_database` has allowed."""
+        self.databases[path] = {}
+
+    def database_of(self, path: str) -> str:
+        """The database at or above a path. Raise `StorageGroupUnknown` if there is none."""
+        at = path.find(".")
+        while at >= 0:
+            at = path.find(".", at + 1)
+            prefix = path if at < 0 else path[:at]
+            if prefix in self.databases:
+                return prefix
+        raise StorageGroupUnknown(f"{path}: no database holds this path")
+
+    def check_new_series(self, plan: CreateTimeseriesPlan) -> str:
+        """The database of a new series. Raise an error if the series is not allowed."""
+        path = plan.path
+        check_series(path)
+        device, measurement = split_series(path)
+        database = self.database_of(path)
+        self._check_place(database, device)
+        self._check_measurement(database, device, measurement)
+        return database
+
+    def _check_place(self, database: str, device: str) -> None:
+        """Raise `PathExists` if a new device would lie below a series. One that another group has created may."""
+        above = device
+        while len(above) > len(database) and device not in self.devices:
+            above, last = split_series(above)
+            other = self.devices.get(above)
+            if other is not None and last in other.template.measurements:
+                raise below_series(device, series_path(above, last))
+
+    def _check_measurement(self, database: str, device: str, measurement: str) -> None:
+        """Raise `PathExists` if the series exists, or if something lies below its path."""
+        path = series_path(device, measurement)
+        if path == database or self._has_node(path):
+            raise PathExists(f"series {path}: the path has series below it or is a database")
+        found = self.devices.get(device)
+        if found is not None and measurement in found.template.measurements:
+            raise PathExists(f"series {path}: exists")
+
+    def refusal_of(self, device: str, measurement: str) -> RequestError:
+        """The error for a missing series: it was not created, or its path is in use."""
+        try:
+            self._check_place(self.database_of(device), device)
+            self._check_measurement("", device, measurement)
+        except RequestError as refusal:
+            return refusal
+        return PathNotFound(f"series {series_path(device, measurement)} does not exist")
+
+    def missing(self, database: str, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
+        """The measurements that a device does not have but can get. Their names must be checked already."""
+        try:
+            self._check_place(database, device)
+        except PathExists:
+            return ()
+        new = self.lacking(device, measurements)
+        if device not in self.branches:  # No other device lies below this one, so nothing lies below its series.
+            return new
+        return tuple(each for each in new if not self._has_node(series_path(device, each.name)))
+
+    def lacking(self, device: str, measurements: Sequence[Measurement]) -> tuple[Measurement, ...]:
+        if (here := self.devices.get(device)) is None:
+            return tuple(measurements)
+        return tuple(each for each in measurements if each.name not in here.template.measurements)
+
+    def add_run(self, database: str, run: SeriesRun) -> None:
+        for number, device in enumerate(run.devices):
+            self.add_series(database, device, run.measurements, run.created + number * len(run.measurements))
+
+    def add_series(
+        self, database: str, device: str, measurements: tuple[Measurement, ...], first: int | None = None
+    ) -> None:
+        """Add checked series to a device. `first` is the position of the first one if they come from a file."""
+        here = self.devices.get(device)
+        is_new = here is None
+        if here is None:
+            here = self.devices[device] = self.databases[database][device] = Device(device, database)
+        first = self.next_created if first is None else first
+        here.add(measurements, range(first, first + len(measurements)))
+        if any(key in (WIDENED_FROM, ROUNDING_WATCH) for each in measurements for key, _ in each.props):
+            self._note_widening(device, (), measurements)
+        child = here.path
+        while parent := split_series(child)[0]:
+            branch = self.branches.get(parent) or self.branches.setdefault(parent, Branch())
+            branch.add(child, first)
+            branch.devices += is_new
+            branch.series += len(measurements)
+            child = parent
+        self.next_created = max(self.next_created, first + len(measurements))
+        self._end_change()
+
+    def check_change(self, plan: ChangePropertiesPlan) -> None:
+        """Raise an error if a series does not exist, or if its properties are not those that were to be changed."""
+        found = self.find(plan.path)
+        if found is None:
+            raise PathNotFound(f"Path [{plan.path}] does not exist")
+        present = found.schema.props
+        if present not in (keeping_widening(plan.before, present), keeping_widening(plan.after, present)):
+            raise MetadataRefused(f"{plan.path} was changed by somebody else at the same time; nothing was done")
+
+    def change_properties(self, path: str, props: Properties) -> None:
+        """Replace the properties of a series that exists."""
+        device, name = split_series(path)
+        here = self.devices[device]
+        series = here.template.measurements[name]
+        self._replace(here, replace(series, props=keeping_widening(props, series.props)))
+        self._end_change()
+
+    def replace_series(self, device: str, series: Measurement) -> None:
+        """A series that exists was widened, or its watch has changed."""
+        here = self.devices[device]
+        before = here.template.measurements[series.name]
+        if before.data_type is not series.data_type:
+            self.next_created += 1  # No series gets this number, but caches of types depend on `change_count`.
+        self._replace(here, series)
+        self._note_widening(device, [before], [series])
+        self._end_change()
+
+    def _replace(self, device: Device, series: Measurement) -> None:
+        device.replace(series)
+        self.branches[split_series(device.path)[0]].forget_leaves()
+
+    def _note_widening(self, device: str, gone: Sequence[Measurement], new: Sequence[Measurement] = ()) -> None:
+        """Only the changed series are visited, because thousands of one device may be widened one by one."""
+        before = self._wide_keys.pop(device, frozenset())
+        if keys := before - wide_keys(gone) | wide_keys(new):
+            self._wide_keys[device] = keys
+        if keys != before:
+            self._widened = None
+        if names := self.watched.pop(device, frozenset()) - _watched_names(gone) | _watched_names(new):
+            self.watched[device] = names
+
+    def _forget_widening(self, device: Device, names: Iterable[str]) -> None:
+        if device.path in self._wide_keys or device.path in self.watched:
+            self._note_widening(device.path, [device.template.measurements[name] for name in names])
+
+    def remove_series(self, found: Iterable[tuple[Device, Sequence[str]]]) -> None:
+        """Remove series of devices, and the devices that lose all of them."""
+        for device, names in found:
+            self._forget_widening(device, names)
+            if len(names) == len(device.created):
+                del self.devices[device.path]
+                del self.databases[device.database][device.path]
+                device.template, device.created = NO_MEASUREMENTS, ()
+            else:
+                for name in names:
+                    device.remove(name)
+            self._count_off(device.path, len(names))
+        self._end_change()
+
+    def remove_database(self, path: str) -> None:
+        """Remove a database with its devices."""
+        for device in self.databases.pop(path).values():
+            self._forget_widening(device, device.template.measurements)
+            del self.devices[device.path]
+            self._count_off(device.path, len(device.created))
+        self._end_change()
+
+    def find(self, path: str) -> Series | None:
+        device, measurement = split_series(path)
+        found = self.devices.get(device)
+        return found.series(measurement) if found and measurement in found.template.measurements else None
+
+    def measurement(self, device: str, name: str) -> Measurement | None:
+        here = self.devices.get(device)
+        return None if here is None else here.template.measurements.get(name)
+
+    def is_series_and_node(self, path: str) -> bool:
+        """True for a series with devices at or below its path. Only different parts of a spread database make both."""
+        return self._has_node(path) and self.find(path) is not None
+
+    def matching(self, pattern: Pattern, buckets: Buckets | None = None) -> Iterator[tuple[Device, list[str]]]:
+        """Devices with their matching series, sorted by database and device."""
+        for device in self.candidate_devices(pattern):
+            if is_in(device.path, buckets) and (found := device.matching(pattern)):
+                yield device, found
+
+    def candidate_devices(self, pattern: Pattern) -> list[Device]:
+        """All devices that may have matching series, sorted by database and device."""
+        named = ".".join(takewhile(WILDCARD.__ne__, pattern.nodes))
+        paths = [named]
+        for path in paths:
+            paths += self.branches.get(path, NO_BRANCH).children
+        if not pattern.has_wildcard:
+            paths.append(split_series(named)[0])  # The pattern may be the path of a series.
+        return sorted(filter(None, map(self.devices.get, paths)), key=attrgetter("database", "path"))
+
+    def _has_node(self, path: str) -> bool:
+        """True if a device is at this path or below it."""
+        return path in self.devices or path in self.branches
+
+    def _end_change(self) -> None:
+        self.version = object()
+        self._layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
+
+    def _count_off(self, device: str, series: int) -> None:
+        """A device has lost some series, and may be gone."""
+        child, is_gone = device, device not in self.devices
+        while parent := split_series(child)[0]:
+            branch = self.branches[parent]
+            branch.devices -= is_gone
+            branch.series -= series
+            branch.forget_leaves()
+            if not self._has_node(child):
+                branch.remove(child)
+            if not branch.children:
+                del self.branches[parent]
+            child = parent

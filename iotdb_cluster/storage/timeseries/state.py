@@ -1,0 +1,563 @@
+"""The state of a data group in memory: schema, memory tables, files and deletions. Applies plans."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from threading import Lock
+from typing import assert_never
+
+import numpy as np
+
+from iotdb_cluster.errors import (
+    MetadataRefused,
+    OutOfTtl,
+    PathExists,
+    PathIllegal,
+    RowsNotWritten,
+    StorageGroupUnknown,
+    Unsupported,
+    ValueRefused,
+)
+from iotdb_cluster.storage.columns.blocks import KEY_OF_HEAD, DeviceRows, joined, rows_of
+from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
+from iotdb_cluster.storage.columns.widening import NONE_WIDENED
+from iotdb_cluster.storage.timeseries.changed_ranges import ChangesUnreported
+from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
+from iotdb_cluster.storage.timeseries.jobs.move_content import TranslatedMove
+from iotdb_cluster.storage.timeseries.memory.deletions import (
+    DEVICES_BELOW,
+    NOTHING_DELETED,
+    Deletion,
+    DeletionList,
+    concerns,
+    without_deleted,
+)
+from iotdb_cluster.storage.timeseries.memory.memtable import RowShape, arrays_of_rows
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.read.database import Database, DatabaseView, Indexed, SeriesView
+from iotdb_cluster.storage.timeseries.schema.file import SchemaJournal
+from iotdb_cluster.storage.timeseries.schema.shapes import Refusal, first_refused, row_shape, rows_without_series
+from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series
+from iotdb_cluster.storage.timeseries.schema.widening import after_step, broken_watches
+from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
+from iotdb_cluster.types.buckets import Buckets, bucket_of
+from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.paths import ROOT, check_device, check_measurement, is_prefix, nodes_of, split_series
+from iotdb_cluster.types.patterns import BELOW, Pattern
+from iotdb_cluster.types.plans import (
+    BlockListPlan,
+    BlockPlan,
+    ChangePropertiesPlan,
+    CheckReportedPlan,
+    CreateSeriesPlan,
+    CreateTimeseriesPlan,
+    DeletePlan,
+    DeleteStorageGroupPlan,
+    DeleteTimeseriesPlan,
+    ExpirePlan,
+    InsertPlan,
+    Plan,
+    SetStorageGroupPlan,
+    SetTtlPlan,
+    TabletPlan,
+    TakeChangesPlan,
+    WidenPlan,
+)
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.widening import former_types, with_watch
+
+
+class StoreState:
+    """The state of a data group in memory.
+
+    One thread applies plans. It holds `lock` while it changes data that readers use. Readers hold it only while they
+    take a view. Nothing is read, decoded or merged under the lock.
+    """
+
+    def __init__(self) -> None:
+        self.lock = Lock()
+        self.schema = SchemaTree()
+        self.databases: dict[str, Database] = {}
+        self.deletions = DeletionList()
+        self.next_deletion = 1
+        self.deletes = 0
+        """Deletes since the last flush began. Expiry does not count: its last deletion replaces those before it."""
+        self.removable_bytes = 0
+        """The size of files that lost all their points since the last flush began. They go after the next one."""
+        self.has_dropped_files = False
+        """True if a database with files was dropped since the last flush began."""
+        self.has_generations = False
+        """True once a database with a generation of format 5 was here."""
+        self.active_bytes = 0
+        self.frozen_bytes = 0
+        self.applied_points = 0
+        """The points that came by the log since the start, including those that were read back from it."""
+        self.pins: Counter[str] = Counter()
+        """How many views and snapshots may open each file."""
+        self.journal = SchemaJournal()
+        """The changes of the schema since the last flush began."""
+
+    def restore(self, manifest: Manifest, schema: SchemaTree, indexed: Mapping[str, Indexed]) -> None:
+        """Replace the whole state by that of a manifest. `indexed` maps the paths of its files to their indexes."""
+        databases = {entry.path: Database.of(entry, indexed) for entry in manifest.databases}
+        self.has_generations |= any(database.generation != OLD_GENERATION for database in databases.values())
+        schema.next_created = manifest.next_created
+        with self.lock:
+            self.schema, self.databases = schema, databases
+            self.journal = SchemaJournal()
+            self.deletions = DeletionList(manifest.deletions)
+            self.next_deletion = manifest.next_deletion
+            self.active_bytes = self.frozen_bytes = self.deletes = self.removable_bytes = 0
+
+    def apply(self, plan: Plan, buckets: Buckets | None = None, generation: Generation = OLD_GENERATION) -> None:
+        """Apply a plan. After `RowsNotWritten` the other rows are written; after other errors nothing has changed.
+
+        A delete affects only the devices of `buckets`. A new database gets `generation`.
+        """
+        match plan:
+            case InsertPlan():
+                self._insert(plan)
+            case TabletPlan():
+                # Only logs of earlier releases have tablets. They have no gaps, so a wrong type refuses all rows.
+                self._insert_block(BlockPlan(self._device(plan).database, block_of_tablet(plan)))
+            case DeletePlan():
+                for owner in self._delete(plan, buckets):
+                    owner.changes = owner.changes.after_change(Span(plan.first, plan.time, plan.path))
+                self.deletes += 1
+            case BlockPlan() if plan.database != ROOT:
+                self._insert_block(plan)
+            case BlockPlan() | BlockListPlan():
+                self._insert_whole(plan.blocks)
+            case CreateTimeseriesPlan():
+                database = self.schema.check_new_series(plan)
+                device, name = split_series(plan.path)
+                new = (Measurement(name, plan.data_type, plan.encoding, plan.compression),)
+                with self.lock:
+                    self._add_series(database, device, new)
+            case CreateSeriesPlan():
+                self._create_series(plan)
+            case SetStorageGroupPlan():
+                if self.schema.check_new_database(plan.path):
+                    with self.lock:
+                        self._add_database(Database(plan.path, generation=generation))
+            case ChangePropertiesPlan():
+                self.schema.check_change(plan)
+                with self.lock:
+                    self.schema.change_properties(plan.path, plan.after)
+                    self.journal.properties_changed(plan.path, plan.after)
+            case WidenPlan():
+                device, name = split_series(plan.path)
+                self._replace_series(device, after_step(self.schema.measurement(device, name), plan))
+            case DeleteTimeseriesPlan():
+                self.delete_series(plan.path, buckets)
+            case DeleteStorageGroupPlan():
+                if plan.path not in self.databases:
+                    raise MetadataRefused(f"{plan.path} is not a database")
+                self.drop(plan.path)
+            case ExpirePlan():
+                self._expire(plan)
+            case TakeChangesPlan():
+                owner = self._database(plan.path)
+                owner.changes = owner.changes.after_take(plan.round)
+            case CheckReportedPlan():
+                if not self._database(plan.path).changes.has_reported(plan.until):
+                    raise ChangesUnreported(f"{plan.path} has changes that continuous queries do not know yet")
+            case SetTtlPlan():
+                raise Unsupported("only the meta group can set a time to live")
+            case _:
+                assert_never(plan)
+
+    def install(self, move: TranslatedMove, indexed: Mapping[str, Indexed]) -> None:
+        """Add the databases of a move, or more buckets of them. `indexed` has their files by path."""
+        with self.lock:
+            for database in move.databases:
+                moved = Database.of(database, indexed)
+                if (here := self.databases.get(database.path)) is None:
+                    self._add_database(moved)
+                else:
+                    self.active_bytes += here.active.settle()  # the moved deletions must not affect later rows
+                    here.replace_files((), moved.files)
+                    # The next expiry makes both parts equal. Until then, none loses a point by the other's time.
+                    here.expired = min(here.expired, database.expired)
+                    here.device_expiry = here.device_expiry.with_moved(database.device_expiry)
+                    here.changes = here.changes.with_moved(database.changes)
+                    here.losses = tuple(dict.fromkeys([*here.losses, *database.losses]))
+                for run in database.runs:
+                    self.schema.add_run(database.path, run)
+                    self.journal.run_added(database.path, run)
+            for deletion in move.deletions:
+                self.deletions.add(deletion)
+                self.next_deletion = deletion.number + 1
+
+    def drop(self, path: str) -> None:
+        """Remove a database with its series and points."""
+        with self.lock:
+            self.schema.remove_database(path)
+            self.journal.database_dropped(path)
+            database = self.databases.pop(path)
+            self.active_bytes += database.active.settle()
+            self.active_bytes -= sum([block.size_bytes for block in database.active.blocks])
+            self.removable_bytes += database.file_bytes_within(LEAST_TIME, GREATEST_TIME)
+            self.deletes += 1
+            # A flush that is running still writes the frozen points to files.
+            self.has_dropped_files |= bool(database.files or database.frozen)
+
+    def generations_near(self, path: str) -> dict[str, Generation]:
+        """The databases at, above and below a path, with their generations."""
+        near = (
+            database for other, database in self.databases.items() if is_prefix(other, path) or is_prefix(path, other)
+        )
+        return {database.path: database.generation for database in near}
+
+    def view(self, path: str) -> SeriesView | None:
+        """The current state of a series, or None if it does not exist. For any thread.
+
+        The caller must call `unpin` afterwards. Until then, the files stay on disk.
+        """
+        device_path, measurement = split_series(path)
+        self._join_blocks((device_path,), 1)
+        with self.lock:
+            device = self.schema.devices.get(device_path)
+            if device is None or measurement not in device.template.measurements:
+                return None
+            database = self.databases[device.database]
+            deletions = self.deletions.for_series(path) if len(self.deletions) else ()
+            series = device.series(measurement)
+            data_type = series.schema.data_type
+            former = former_types(data_type, series.schema.props)
+            memory = tuple(
+                table.view(device_path, measurement, data_type, former, deletions)
+                for table in (database.frozen, database.active)
+                if table
+            )
+            view = SeriesView(
+                path=path,
+                database=database.path,
+                device=device_path,
+                measurement=measurement,
+                schema=series.schema,
+                files=database.files,
+                memory=memory,
+                deletions=deletions,
+            )
+            self.pins.update(view.pinned)
+            return view
+
+    def database_views(self, devices: Collection[str], series: int) -> list[DatabaseView]:
+        """The current state of some devices, one view for each database. Unknown devices are left out.
+
+        `series` is the number of series that will be read. The caller must call `unpin` for each view afterwards.
+        """
+        self._join_blocks(devices, series)
+        found: dict[str, list[str]] = {}
+        views: list[DatabaseView] = []
+        with self.lock:
+            known = self.schema.devices
+            for path in devices:
+                device = known.get(path)
+                if device is not None:
+                    found.setdefault(device.database, []).append(path)
+            deletions = self.deletions.all() if len(self.deletions) else ()
+            for path, members in found.items():
+                database = self.databases[path]
+                memory = (*database.frozen.open_parts(), *database.active.open_parts())
+                concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
+                widened = self.schema.widened if self.schema.widened.concerns(members) else NONE_WIDENED
+                views.append(DatabaseView(path, tuple(members), database.files, memory, concerned, widened))
+                self.pins.update(views[-1].pinned)
+        return views
+
+    def unpin(self, paths: list[str]) -> None:
+        """Release the files of a view. The caller holds the lock."""
+        for path in paths:
+            self.pins[path] -= 1
+            if self.pins[path] <= 0:
+                del self.pins[path]
+
+    def matching(self, pattern: Pattern, *, by_alias: bool = False) -> list[Series]:
+        """The matching series in any order, with `by_alias` also those whose alias matches.
+
+        For any thread. Holds the lock only briefly.
+        """
+        with self.lock:
+            devices = self.schema.candidate_devices(pattern)
+        found: list[Series] = []
+        for device in devices:
+            wanted = pattern.measurement_of(device.nodes)
+            if wanted is not None:
+                with self.lock:
+                    found.extend(device.series_named(wanted, or_alias=by_alias))
+        return found
+
+    def _join_blocks(self, devices: Iterable[str], series: int) -> None:
+        """Before so many series are read, join blocks if that saves time. Holds the lock only briefly."""
+        for path in sorted({device.database for device in map(self.schema.devices.get, devices) if device}):
+            with self.lock:
+                database = self.databases.get(path)
+                if database is None or not (blocks := database.active.begin_join(series)):
+                    continue
+                table, deletions, clean = database.active, self.deletions.all(), self.next_deletion - 1
+            rows = joined([without_deleted(block.rows, block.clean, deletions) for block in blocks])
+            with self.lock:
+                if self.databases.get(path) is not database:
+                    continue  # It was dropped meanwhile, and its memory no longer counts.
+                grown = table.finish_join(blocks, rows, clean)
+                if table is database.active:
+                    self.active_bytes += grown
+                else:
+                    self.frozen_bytes += grown
+
+    def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
+        """True if each value of an insert has its series. For any thread, without a lock.
+
+        The values of a block must have the types of their series, too.
+        """
+        if not isinstance(plan, InsertPlan):
+            return all(map(self._fits, plan.blocks))
+        device = self.schema.devices.get(plan.device or "")
+        if device is None:
+            return False
+        known = device.template.measurements
+        is_cached = device.template.row_shapes.get(plan.measurements) is not None
+        return is_cached or all(name in known for name in plan.measurements)
+
+    def _checked(self, block: Block) -> CheckedLayout:
+        return self.schema.checked(block.devices, tuple(map(KEY_OF_HEAD, block.heads)))
+
+    def _fits(self, block: Block) -> bool:
+        layout = self._checked(block)
+        if not layout.missing:
+            return True
+        is_typed = None not in [column.data_type for column in block.columns]
+        return is_typed and not any(rows_without_series(self.schema, block, layout))
+
+    def _database(self, path: str) -> Database:
+        if path not in self.databases:
+            raise StorageGroupUnknown(f"{path} is not a database of this data group")
+        return self.databases[path]
+
+    def _device(self, plan: InsertPlan | TabletPlan) -> Device:
+        path, measurements = names_of(plan)
+        device = self.schema.devices.get(path)
+        if device is None:
+            raise self.schema.refusal_of(path, measurements[0])
+        return device
+
+    def _shape(self, device: Device, measurements: Measurements) -> RowShape:
+        shapes = device.template.row_shapes
+        return shapes.get(measurements) or shapes.put(measurements, row_shape(self.schema, device, measurements))
+
+    def _insert(self, plan: InsertPlan) -> None:
+        device = self._device(plan)
+        shape = self._shape(device, plan.measurements)
+        values = plan.values
+        if len(values) != len(shape.converters):
+            raise ValueRefused(
+                f"{plan.device}: {len(shape.converters)} measurements, but {len(values)} values at time {plan.time}"
+            )
+        if None in values:
+            raise first_refused(shape, values)
+        try:
+            # The lengths are equal and no value is None, as checked above. Checking again would slow down every row.
+            row = tuple([convert(text) for convert, text in zip(shape.converters, values)])  # type: ignore[arg-type]  # noqa: B905
+        except ValueError as error:
+            raise first_refused(shape, values) from error
+        database = self.databases[device.database]
+        if plan.time <= database.device_expiry.until(device.path, database.expired):
+            raise _out_of_ttl(database)
+        if database.changes.is_recording:
+            database.changes = database.changes.after_row(plan.time)
+        self.applied_points += len(row)
+        if device.path in self.schema.watched:
+            self._check_watches(arrays_of_rows([(device.path, plan.time, shape, row)]))
+        with self.lock:
+            self.active_bytes += database.active.add_row((device.path, plan.time, shape, row), self.next_deletion - 1)
+
+    def _insert_block(self, plan: BlockPlan) -> None:
+        """Write all rows that can be written. Raise `RowsNotWritten` for the others."""
+        rows, layout = self._typed_rows(plan.block)
+        database = self._database(plan.database)
+        refusals = _expired_rows(database, rows, passes_waiting=plan.block.rules.passes_waiting_expiry)
+        if layout.missing:
+            refusals = [*rows_without_series(self.schema, plan.block, layout), *refusals]
+        if refusals:
+            keep = np.ones(len(rows), np.bool_)
+            keep[np.concatenate([positions for _, positions in refusals])] = False
+            rows = rows.where(keep)
+        if len(rows):
+            self._add_rows(database, rows)
+        if refusals:
+            raise RowsNotWritten([(error, positions.tolist()) for error, positions in refusals])
+
+    def _insert_whole(self, blocks: Sequence[Block]) -> None:
+        """Write blocks of any databases. If a row cannot be written, write none and raise `BlockMustBeSplit`."""
+        parts: list[tuple[Database, DeviceRows]] = []
+        for block in blocks:
+            rows, layout = self._typed_rows(block)
+            if layout.missing:
+                are_known = all(map(self.schema.devices.__contains__, rows.devices))
+                if not are_known or any(rows_without_series(self.schema, block, layout)):
+                    raise must_be_divided()
+            parts += self._by_database(rows)
+        if any(_expired_rows(database, rows) for database, rows in parts):
+            raise must_be_divided()
+        for database, rows in parts:
+            self._add_rows(database, rows)
+
+    def _typed_rows(self, block: Block) -> tuple[DeviceRows, CheckedLayout]:
+        """The rows of a block as memory holds them, and how they fit the schema."""
+        layout = self._checked(block)
+        if layout.missing:
+            for column in block.columns:
+                if column.data_type is None:
+                    raise ValueRefused(f"{column.name}: texts that the leader did not convert")
+        return rows_of(block, layout.devices), layout
+
+    def _by_database(self, rows: DeviceRows) -> list[tuple[Database, DeviceRows]]:
+        """Divide rows whose devices all exist."""
+        database = self.schema.devices[rows.devices[0]].database
+        if are_inside(rows.devices, database):
+            return [(self.databases[database], rows)]
+        runs = database_runs(rows.devices, lambda device: self.schema.devices[device].database)
+        return [(self.databases[path or ""], rows.of_devices(first, end)) for path, first, end in runs]
+
+    def _add_rows(self, database: Database, rows: DeviceRows) -> None:
+        self.applied_points += rows.points
+        if self.schema.watched:
+            self._check_watches(rows)
+        if database.changes.is_recording:
+            database.changes = database.changes.after_rows(rows.times)
+        with self.lock:
+            self.active_bytes += database.active.add(rows, self.next_deletion - 1)
+
+    def _expire(self, plan: ExpirePlan) -> None:
+        """Delete all points up to a time. Refuse new points of that age until another plan changes the time."""
+        database = self._database(plan.path)
+        if 0 < plan.number < database.device_expiry.number:
+            return  # It comes late. A continuous query may have written older points since.
+        until = NOTHING_DELETED if plan.until == LEAST_TIME else plan.until
+        if until > database.expired:
+            self._delete(DeletePlan(until, plan.path))
+            # Files that had expired before were counted then.
+            self.removable_bytes -= database.file_bytes_within(LEAST_TIME, database.expired)
+        number = plan.number or database.device_expiry.number
+        database.expired, database.device_expiry = until, DeviceExpiry(dict(plan.devices), dict(plan.refused), number)
+        for rule, time in plan.devices:
+            if time > plan.until:
+                self._expire_rule(database.device_expiry, rule, allows_exceptions=plan.allows_exceptions)
+
+    def _expire_rule(self, expiry: DeviceExpiry, rule: str, *, allows_exceptions: bool) -> None:
+        """Delete the expired points of a device or pattern.
+
+        Each query pays for each deletion, so a pattern gets only one. Before format 7, a manifest cannot store its
+        exceptions, and each device gets a deletion instead.
+        """
+        above = rule.removesuffix(BELOW)
+        until = expiry.times[rule]
+        if above != rule:
+            exceptions = expiry.exceptions_to(rule)
+            if allows_exceptions or not exceptions:
+                with self.lock:
+                    self._delete_points(Pattern.parse(above + DEVICES_BELOW), LEAST_TIME, until, None, exceptions)
+                return
+        elif rule not in self.schema.devices:
+            return
+        devices = ((device.path, names) for device, names in self.schema.matching(Pattern.parse(above)))
+        for path, device in expiry.expired_paths(rule, devices):
+            own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
+            self._delete(DeletePlan(until, path), own)
+
+    def _delete(self, plan: DeletePlan, buckets: Buckets | None = None) -> list[Database]:
+        pattern = Pattern.parse(plan.path)
+        with self.lock:
+            return self._delete_points(pattern, plan.first, plan.time, buckets)
+
+    def delete_series(self, path: str, buckets: Buckets | None, *, is_release: bool = False) -> None:
+        """A release also deletes whole rows of devices that have no series left. They would hide rows that return."""
+        pattern = Pattern.parse(path)
+        targets = list(self.schema.matching(pattern, buckets))
+        self.deletes += 1
+        if targets or is_release:
+            with self.lock:
+                self._delete_points(pattern, LEAST_TIME, GREATEST_TIME, buckets)
+                self.schema.remove_series(targets)
+                self.journal.series_removed(path, buckets)
+
+    def _delete_points(
+        self,
+        pattern: Pattern,
+        since: int,
+        until: int,
+        buckets: Buckets | None,
+        exceptions: frozenset[str] = frozenset(),
+    ) -> list[Database]:
+        """Add a deletion, which is applied when points are read, joined or flushed. Return the affected databases."""
+        databases = [database for path, database in self.databases.items() if pattern.may_match_below(nodes_of(path))]
+        for database in databases:
+            # All waiting rows share the number of the last deletion before them, so they must not span this one.
+            self.active_bytes += database.active.settle()
+            if is_prefix(pattern.path, database.path) and buckets is None:
+                self.removable_bytes += database.file_bytes_within(since, until)
+        if any(database.has_points(until, since) for database in databases):
+            self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since, buckets, exceptions))
+            self.next_deletion += 1
+        return databases
+
+    # -- schema --------------------------------------------------------------------------------------------------------
+
+    def _create_series(self, plan: CreateSeriesPlan) -> None:
+        """Create the missing series. Skip those whose path is in use. Raise `PathExists` if none can be created."""
+        self._database(plan.database)
+        for measurement in plan.measurements:
+            check_measurement(measurement.name)
+        for device in plan.devices:
+            check_device(device)
+            if not is_prefix(plan.database, device):
+                raise PathIllegal(f"{device} does not lie in {plan.database}")
+        lacking = self.schema.lacking if plan.is_copy else partial(self.schema.missing, plan.database)
+        missing = {device: lacking(device, plan.measurements) for device in plan.devices}
+        if plan.measurements and missing and not any(missing.values()):
+            raise PathExists(f"{plan.devices[0]}.{plan.measurements[0].name} exists, or its path is taken")
+        with self.lock:
+            for device, new in missing.items():
+                if new:
+                    self._add_series(plan.database, device, new)
+
+    def _replace_series(self, device: str, series: Measurement) -> None:
+        if series != self.schema.measurement(device, series.name):
+            with self.lock:
+                self.schema.replace_series(device, series)
+                self.journal.series_replaced(device, series)
+
+    def _check_watches(self, rows: DeviceRows) -> None:
+        """The write wins: an integer that DOUBLE would round is stored, and the widening of its series will fail."""
+        for device, name in broken_watches(self.schema.watched, rows):
+            series = self.schema.devices[device].template.measurements[name]
+            self._replace_series(device, with_watch(series, None))
+
+    def _add_database(self, database: Database) -> None:
+        self.schema.add_database(database.path)
+        self.journal.database_created(database.path)
+        self.databases[database.path] = database
+        self.has_generations |= database.generation != OLD_GENERATION
+
+    def _add_series(self, database: str, device: str, new: tuple[Measurement, ...]) -> None:
+        self.journal.series_added(database, self.schema.next_created, new, device)
+        self.schema.add_series(database, device, new)
+
+
+def _expired_rows(database: Database, rows: DeviceRows, *, passes_waiting: bool = False) -> list[Refusal]:
+    expiry = database.device_expiry
+    latest = max([database.expired, *expiry.times.values(), *expiry.refused.values()])
+    if latest == NOTHING_DELETED or not len(rows) or int(rows.times.min()) > latest:
+        return []
+    until_of = expiry.deleted_until if passes_waiting else expiry.until
+    limits = [max(LEAST_TIME, until_of(device, database.expired)) for device in rows.devices]
+    expired = np.flatnonzero(rows.times <= np.repeat(limits, rows.counts))
+    return [(_out_of_ttl(database), expired)] if len(expired) else []
+
+
+def _out_of_ttl(database: Database) -> OutOfTtl:
+    return OutOfTtl(f"{database.path} does not take points that have expired")

@@ -1,0 +1,188 @@
+"""The slot moves of one store: staged files, and installed files that no manifest names yet.
+
+An installed move is only in memory, but its files are durable and its entry is in the log. After a crash, the replay of
+the entry finds the files again. The first manifest that covers the entry names them. The other files of a move are
+removed only after a manifest covers its end, because a replay may need them until then.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, replace
+from math import inf
+from threading import Lock
+
+from iotdb_cluster.errors import Busy, DiskNearlyFull
+from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.format_1 import converted_move
+from iotdb_cluster.storage.timeseries.jobs.move_content import (
+    MoveContent,
+    check_narrow,
+    move_content_of,
+    of_buckets,
+    translated,
+)
+from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, recorded_moves
+from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.schema.file import runs_in
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
+from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.types.buckets import Buckets
+from iotdb_cluster.types.identity import LogIndex
+from iotdb_cluster.types.paths import is_prefix
+from iotdb_cluster.types.sizes import MIB
+
+
+@dataclass(frozen=True, slots=True)
+class MoveOffer:
+    """The content of a move, and its files, which stay in the source's directory until `release`."""
+
+    content: MoveContent
+    snapshot: StoreSnapshot
+
+    @classmethod
+    def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> "MoveOffer":
+        """Raises `Busy` while the buckets share files with others."""
+        own = own_files([(each.file, each.index) for each in snapshot.files], parts).__contains__
+        content = of_buckets(move_content_of(snapshot.manifest, snapshot.databases), parts)
+        databases = tuple(
+            replace(each, files=tuple(filter(own, each.files)), runs=runs_in(schema, each.path, parts[each.path]))
+            for each in content.databases
+        )
+        return cls(replace(content, databases=databases), snapshot)
+
+
+def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], room: float = inf) -> set[DataFile]:
+    """The files of some buckets of databases. Raise `Busy` if one of them has other buckets, too.
+
+    Raise `DiskNearlyFull` if it is larger than `room`. It will not be split, so the move should take another source.
+    """
+    found = set()
+    for file, index in files:
+        buckets = parts.get(file.database, frozenset())
+        if index.lies_in(buckets):
+            found.add(file)
+        elif buckets and not buckets.isdisjoint(index.buckets):
+            raise (Busy if file.size <= room else DiskNearlyFull)(
+                f"the files of {file.database} are still being divided for the move; "
+                f"one of them needs {-(-file.size // MIB)} MB of disk above half of disk_reserve_mb"
+            )
+    return found
+
+
+def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> list[DatabaseContent]:
+    """The moved databases that are to be installed. Drop those of the store that they replace.
+
+    Of two generations with overlapping paths, the older one is a leftover of a DROP of format 4. If the two were mixed,
+    the purge of the leftover would delete points of the newer one.
+    """
+    living = []
+    for database in moved:
+        near = here.generations_near(database.path)
+        if all(generation <= database.generation for generation in near.values()):
+            living.append(database)
+            for path in (path for path, generation in near.items() if generation < database.generation):
+                here.drop(path)
+    return living
+
+
+class StoreMoves:
+    """The moves of one store. Only `staging` and `prepare` may run outside of the runtime's thread."""
+
+    def __init__(self, place: StoreDirectory) -> None:
+        self._place = place
+        self._disk = place.disk
+        self._directory = place.directory
+        self._converted: dict[MoveContent, MoveContent] = {}
+        self._conversion_lock = Lock()
+        self._indexes: dict[int, Mapping[str, FileIndex]] = {}
+        """For each prepared move the indexes of its files, by their paths in the directory."""
+        self._installed: dict[str, tuple[Indexed, LogIndex]] = {}
+        """Files that no manifest names yet, by their paths in the directory, each with the index of its install entry.
+        """
+        self._ended: set[int] = set()
+
+    @property
+    def ended(self) -> tuple[int, ...]:
+        """The moves that have ended and may still have files here."""
+        return tuple(sorted(self._ended))
+
+    def staging(self, move: int) -> MoveStaging:
+        return MoveStaging(self._disk, self._directory, move, self._place.empty_directories.lock)
+
+    def staged(self) -> list[int]:
+        """The moves with staged files here, including those from earlier starts."""
+        return recorded_moves(self._disk, self._directory)
+
+    def prepare(self, move: int, content: MoveContent) -> None:
+        """Read the indexes of all files in advance, so that the install is fast. The files must be complete."""
+        check_narrow(content)
+        self._indexes[move] = self._indexes_of(move, self._current(move, content))
+
+    def _current(self, move: int, content: MoveContent) -> MoveContent:
+        """The content in the current format. A move of format 1 is converted once."""
+        if content.version == MANIFEST_VERSION:
+            return content
+        with self._conversion_lock:
+            if content not in self._converted:
+                self._converted[content] = converted_move(self._place, move, content)
+            return self._converted[content]
+
+    def install(self, move: int, content: MoveContent, here: StoreState, spread: Collection[str], at: LogIndex) -> None:
+        """Apply the install entry `at`. Of the databases that are here, only `spread` ones get more.
+
+        Raise `Corruption` for a missing or damaged file, because the files had to be durable before the entry.
+        """
+        living = _without_leftovers(content.databases, here)
+        new = tuple(database for database in living if database.path in spread or database.path not in here.databases)
+        deletions = tuple(d for d in content.deletions if any(is_prefix(database.path, d.path) for database in new))
+        content = self._current(move, replace(content, databases=new, deletions=deletions))
+        result = translated(content, move, here.next_deletion, here.schema.next_created)
+        files = [file for database in result.databases for file in database.files]
+        known = self._indexes.pop(move, {})
+        if any(file.directory_path not in known for file in files):
+            known = self._indexes_of(move, content)
+        indexed = {file.directory_path: (file, known[file.directory_path]) for file in files}
+        here.install(result, indexed)
+        self._installed.update({path: (entry, at) for path, entry in indexed.items()})
+
+    def _indexes_of(self, move: int, content: MoveContent) -> Mapping[str, FileIndex]:
+        found: dict[str, FileIndex] = {}
+        for database in translated(content, move, 1, 1).databases:
+            for file in database.files:
+                verify_file(self._disk, f"{self._directory}/{file.directory_path}", file)
+                found[file.directory_path] = load_index(self._disk, self._directory, file)
+        return found
+
+    def are_named(self, files: Iterable[Indexed]) -> bool:
+        """False if one of them was installed, and no manifest names it yet."""
+        return not self._installed or self._installed.keys().isdisjoint(file.directory_path for file, _ in files)
+
+    def take_covered(self, manifest: Manifest) -> dict[str, Indexed]:
+        """Remove and return the files whose install entry a new manifest covers. It names those that are needed."""
+        covered = {path: entry for path, (entry, at) in self._installed.items() if at <= manifest.covered.index}
+        for path in covered:
+            del self._installed[path]
+        return covered
+
+    def end(self, move: int) -> None:
+        """The end of a move was applied. Its staged files are removed after the next manifest."""
+        self._indexes.pop(move, None)
+        self._ended.add(move)
+        MoveContent.decode.cache_clear()
+
+    def remover(self, manifest: Manifest, kept: frozenset[str]) -> Callable[[], None] | None:
+        """A function that removes the files of moves whose end a durable manifest covers; None if there are none."""
+        over = sorted(self._ended.intersection(manifest.ended_moves))
+        if not over:
+            return None
+        self._ended.difference_update(over)
+        every = kept | self._installed.keys()
+
+        def remove() -> None:
+            for move in over:
+                self.staging(move).remove(every)
+
+        return remove

@@ -1,0 +1,255 @@
+"""The read methods of a store. Any thread may call them while one thread applies plans."""
+
+import weakref
+from collections import deque
+from collections.abc import Callable, Collection, Iterator, Sequence
+from itertools import chain
+from typing import TypeVar
+
+from iotdb_cluster.storage.columns.filters import check_filter
+from iotdb_cluster.storage.columns.values import Value
+from iotdb_cluster.storage.columns.widening import WidenedSeries
+from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
+from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
+from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.read.database import Database, SeriesView
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
+from iotdb_cluster.storage.timeseries.read.extent import Extent, extent_of
+from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader, last_in, open_reader
+from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
+from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.storage.timeseries.state import StoreState
+from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.types.filters import Filter
+from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
+from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.widening import check_not_widened
+
+_MATCHED_MAX = 64
+_MATCHED_SERIES_MAX = 10_000
+"""Clients repeat the same statements. Results with more series are not kept."""
+
+Reader = TypeVar("Reader", SeriesReader, DatabaseReader)
+Found = TypeVar("Found")
+
+
+class StoreReads:
+    """The reading half of `GroupStore`."""
+
+    def __init__(self, access: FileAccess) -> None:
+        self._access = access
+        self._state = StoreState()
+        self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
+        """The last results of `series`, each with the version of the schema."""
+        self._forgotten: deque[list[str]] = deque()
+        """The files of readers that were garbage-collected without being closed."""
+
+    def changes_of(self, database: str) -> ChangedRanges:
+        found = self._state.databases.get(database)
+        return ChangedRanges() if found is None else found.changes
+
+    def losses_of(self, database: str) -> tuple[FileLoss, ...]:
+        found = self._state.databases.get(database)
+        return () if found is None else found.losses
+
+    def device_expiry_of(self, database: str) -> DeviceExpiry:
+        found = self._state.databases.get(database)
+        return DeviceExpiry() if found is None else found.device_expiry
+
+    def latest_expired(self, database: str) -> int:
+        """The latest time up to which any device of a database has expired. At most the least time if none has."""
+        found = self._state.databases.get(database) or Database(database)
+        return found.device_expiry.latest(found.expired)
+
+    def expires(self, database: str, until: int) -> bool:
+        """True if an `ExpirePlan` with this time would change something here."""
+        found = self._state.databases.get(database)
+        if found is None or until == found.expired:
+            return False
+        if until < found.expired or until == LEAST_TIME:
+            return found.expired != NOTHING_DELETED
+        # An unnecessary entry costs less than a search in memory.
+        return found.has_points(until)
+
+    def size_of(self, database: str) -> tuple[list[int], int]:
+        """The bytes of a database in files, by bucket, and the number of its points in memory."""
+        found = self._state.databases.get(database) or Database(database)
+        return found.bytes_by_bucket(), found.frozen.points + found.active.points
+
+    def databases(self) -> list[str]:
+        """The databases of this data group, sorted."""
+        with self._state.lock:
+            return sorted(self._state.databases)
+
+    def has_database(self, path: str) -> bool:
+        return path in self._state.databases
+
+    def generation_of(self, database: str) -> Generation | None:
+        """None if the database is not here."""
+        found = self._state.databases.get(database)
+        return None if found is None else found.generation
+
+    @property
+    def has_generations(self) -> bool:
+        """True if a database of format 5 is here, or was here since the start."""
+        return self._state.has_generations
+
+    def series(
+        self, pattern: str, *, in_creation_order: bool = False, by_alias: bool = False
+    ) -> list[TimeseriesSchema]:
+        """The series that match a path or pattern, sorted by path or by creation. See `matching` for `by_alias`."""
+        key = pattern, in_creation_order, by_alias
+        version = self._state.schema.version
+        known = self._matched.get(key)
+        if known is not None and known[0] is version:
+            return list(known[1])
+        found = self._state.matching(Pattern.parse(pattern), by_alias=by_alias)
+        if in_creation_order:
+            found.sort(key=lambda series: series.created)
+        else:
+            found.sort(key=lambda series: series.schema.path)
+        schemas = [series.schema for series in found]
+        if len(schemas) <= _MATCHED_SERIES_MAX and version is self._state.schema.version:
+            self._matched.put(key, (version, tuple(schemas)))
+        return schemas
+
+    def listed(self, database: str, listing: Listing) -> Iterator[Listed]:
+        return listed(self._state.schema, self._state.lock, database, listing)
+
+    @property
+    def schema_version(self) -> int:
+        """A number that changes when a series is created, widened or deleted.
+
+        Replicas with the same series have the same.
+        """
+        with self._state.lock:
+            return self._state.schema.change_count
+
+    @property
+    def schema_identity(self) -> object:
+        """Another object after each change of a series, also of its properties."""
+        return self._state.schema.version
+
+    @property
+    def widened(self) -> WidenedSeries:
+        """Another object after each widening."""
+        with self._state.lock:
+            return self._state.schema.widened
+
+    def find(self, path: str) -> TimeseriesSchema | None:
+        with self._state.lock:
+            found = self._state.schema.find(path)
+        return None if found is None else found.schema
+
+    def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
+        return self._state.schema.kinds_of(devices)
+
+    def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
+        return self._state.has_series(plan)
+
+    def open_series(self, path: str, condition: Filter | None = None) -> SeriesReader:
+        """Open a reader for the current state of a series. For an unknown series, the reader is empty.
+
+        Raise `ValueRefused` or `Unsupported` if the filter does not fit the type of the series.
+        """
+        view = self._state.view(path)
+        if view is None:
+            if condition is not None:
+                check_filter(condition, None)
+            return SeriesReader(None, [], None)
+        try:
+            if condition is not None:
+                check_filter(condition, view.data_type)
+            reader = open_reader(view, self._access, condition)
+        except BaseException:
+            self._unpin(view.pinned)
+            raise
+        return self._pinned(reader, view.pinned)
+
+    def open_devices(self, devices: Collection[str], series: int) -> list[DatabaseReader]:
+        """A reader for each database of some devices. Unknown devices are left out.
+
+        `series` is the number of series that will be read.
+        """
+        views = self._state.database_views(devices, series)
+        return [self._pinned(DatabaseReader(view, self._access), view.pinned) for view in views]
+
+    def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
+        """At least the devices of a database that have points between two times, by the indexes of its sources.
+
+        None if they may be `too_many`, or if the database is not here.
+        """
+        with self._state.lock:
+            found = self._state.databases.get(database)
+            if found is None:
+                return None
+            files = found.files
+            memory = [*found.frozen.open_parts(), *found.active.open_parts()]
+        in_files = (index.devices for file, index in files if file.min_time <= last and first <= file.max_time)
+        in_memory = (
+            each.rows.devices if isinstance(each, MemoryBlock) else [row[0] for row in each.rows] for each in memory
+        )
+        devices: set[str] = set()
+        previous: Sequence[str] = ()
+        for own in chain(in_files, in_memory):
+            if max(len(own), len(devices)) >= too_many:
+                return None
+            if own is not previous:  # Sources with the same devices mostly share this object.
+                devices.update(own)
+            previous = own
+        return devices
+
+    def scanner(self, scan: DeviceScan, check: Callable[[], None]) -> DeviceScanner:
+        """For a scan whose devices lie in one database. `check` may stop it between two chunks."""
+        return DeviceScanner(scan, self.open_devices, self.known_series, check)
+
+    def _pinned(self, reader: Reader, paths: list[str]) -> Reader:
+        """The reader, which releases these files when it is closed."""
+        # A reader that is garbage-collected without being closed must release its files, too. This can happen in any
+        # thread at any line, even under the lock. So the finalizer only adds the files to a queue.
+        forgotten = weakref.finalize(reader, self._forgotten.append, paths)
+        forgotten.atexit = False
+        reader.when_closed(lambda: self._unpin(paths) if forgotten.detach() else None)
+        return reader
+
+    def extent(self, path: str, first: int, last: int) -> Extent:
+        """How much must be read for a series between two times, both included."""
+        return self._look(path, lambda view: extent_of(view, self._access, first, last)) or Extent()
+
+    def value_at(self, path: str, time: int) -> Value | None:
+        """The value of a series at a time, or None. Columns are cached, so the next value nearby is fast."""
+        point = self._look(path, lambda view: last_in(view, self._access, time, time))
+        return None if point is None else point[1]
+
+    def last_point(self, path: str, data_type: DataType, first: int, last: int) -> tuple[int, Value] | None:
+        """The last point of a series between two times, both included. None if there is none of this type."""
+
+        def find(view: SeriesView) -> tuple[int, Value] | None:
+            if view.data_type is data_type:
+                return last_in(view, self._access, first, last)
+            check_not_widened(path, data_type, view.data_type)
+            return None
+
+        return self._look(path, find)
+
+    def _look(self, path: str, find: Callable[[SeriesView], Found]) -> Found | None:
+        """Find something in the current state of a series. None if the series does not exist."""
+        view = self._state.view(path)
+        if view is None:
+            return None
+        try:
+            return find(view)
+        finally:
+            self._unpin(view.pinned)
+
+    def _unpin(self, paths: list[str]) -> None:
+        with self._state.lock:
+            self._state.unpin(paths)

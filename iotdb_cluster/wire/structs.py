@@ -1,9 +1,0 @@
-"""All structs of the interface and of our extension.
-
-thriftpy2 creates these classes from the IDL. `python -m iotdb_cluster.wire.stubs` writes their types to `structs.pyi`.
-Required fields of a decoded struct are never None.
-"""
-
-from iotdb_cluster.wire.idl import STRUCTS
-
-globals().update({name: struct.make for name, struct in STRUCTS.items()})

@@ -1,0 +1,259 @@
+"""`restore --merge` writes the missing points into a live database."""
+
+import random
+import time
+from contextlib import closing
+
+import pytest
+
+from iotdb_cluster.apps.backup import saved_rows
+from iotdb_cluster.apps.backup.live_database import LiveDatabase
+from iotdb_cluster.apps.backup.sources import ClusterCalls
+from iotdb_cluster.client.logins import Account
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.server.services.devices import DeviceService
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from tests.apps.backup.conftest import Server, command, fill_plant
+from tests.apps.backup.faults import power_cut
+from tests.nodes.rig import one_node, wait_for
+
+pytestmark = pytest.mark.slow
+
+HOUR = 3_600_000
+
+
+@pytest.fixture(scope="module")
+def shared_server(tmp_path_factory):
+    with one_node(tmp_path_factory.mktemp("merge")) as node:
+        yield Server(node.client_address, node)
+
+
+@pytest.fixture
+def server(shared_server):
+    yield shared_server
+    for name, *_ in shared_server.sql("SHOW CONTINUOUS QUERIES"):
+        shared_server.sql(f"DROP CQ {name}")
+    for database, *_ in shared_server.sql("SHOW DATABASES"):
+        shared_server.sql(f"DROP DATABASE {database}")
+
+
+@pytest.fixture
+def dest(tmp_path):
+    return tmp_path / "backup"
+
+
+@pytest.fixture
+def merge(server, dest):
+    return lambda *words: [line.strip() for line in server.run("restore", dest, "--merge", *words).splitlines()]
+
+
+@pytest.mark.parametrize("mistake", ["DELETE FROM root.plant.**", "DELETE TIMESERIES root.**", "DROP DATABASE root.*"])
+def test_a_mistake_is_undone_with_all_properties_and_a_repetition_changes_nothing(server, dest, merge, mistake):
+    fill_plant(server)
+    with server.session() as session:
+        keys = session.tag_keys("root.plant.cpu", ["host"])
+        before = server.content("root.plant")
+        server.run("backup", dest)
+        server.sql(mistake)
+        after = server.content("root.plant"), server.sql("SHOW DATABASES")
+
+        assert "root.plant: 13 points would be written" == merge("--dry-run")[0]
+        assert after == (server.content("root.plant"), server.sql("SHOW DATABASES"))
+        assert "root.plant: 13 points written" == merge()[0]
+        assert before == server.content("root.plant")
+        assert keys == session.tag_keys("root.plant.cpu")
+    assert ["root.plant: 0 points written", "13 points there already"] == merge("--overwrite")
+    assert [] == list(dest.glob("generations/*restore*"))
+
+
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 30))])
+def test_points_and_counts_are_those_of_a_model(server, dest, merge, monkeypatch, seed):
+    monkeypatch.setattr(StoreSettings, "rows_per_row_group_with", lambda settings, columns: 17)
+    monkeypatch.setattr(saved_rows, "CALL_BYTES", 300)
+    chance = random.Random(seed)
+    cells = [(f"root.a.d{n}", name, at) for n in range(6) for name in "vw" for at in range(-3, 9 if n else 40)]
+
+    def write_some():
+        points = {cell: float(chance.randrange(3)) for cell in chance.sample(cells, len(cells) // 3)}
+        with server.session() as session:
+            session.insert_rows([(device, at, [name], [value]) for (device, name, at), value in points.items()])
+        server.sql("FLUSH")
+        return points
+
+    saved = write_some() | write_some()
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.a.** WHERE time >= 2")
+    live = {cell: value for cell, value in saved.items() if cell[2] < 2} | write_some()
+    first, last, overwrites = chance.randrange(-4, 2), chance.randrange(5, 40), seed % 2
+    chosen = {
+        (device, name, at): value
+        for (device, name, at), value in saved.items()
+        if first <= at <= last and (name == "v" or device == "root.a.d0")
+    }
+
+    options = ["--path", "root.**.v", "--path", "root.a.d0.*", "--start", first, "--end", last]
+    lines = merge(*options, *["--overwrite"][:overwrites])
+
+    rows = server.sql("SELECT v, w FROM root.a.* ALIGN BY DEVICE")
+    found = {(device, name, at): value for at, device, *both in rows for name, value in zip("vw", both, strict=True)}
+    expected = live | chosen if overwrites else chosen | live
+    assert expected == {cell: value for cell, value in found.items() if value is not None}
+    missing, equal = len(chosen.keys() - live.keys()), len(chosen.items() & live.items())
+    assert f"root.a: {missing} points written" == lines[0]
+    assert f"{equal} points there already" in lines
+    assert any(line.startswith(f"{len(chosen) - missing - equal} points") and "another value" in line for line in lines)
+
+
+def test_times_have_a_zone_and_as_names_the_live_database(server, dest, merge):
+    server.sql(f"INSERT INTO root.a(time, v) VALUES (0, 1), ({HOUR}, NaN), ({2 * HOUR}, 3)")
+    server.run("backup", dest)
+    options = ("--as", "root.b", "--start", "1970-01-01T02:00", "--end", "1970-01-01T02:00", "--time-zone", "+01:00")
+    merge(*options)
+    assert f"[({HOUR}, nan)]" == repr(server.sql("SELECT v FROM root.b"))
+    assert "1 point there already" in merge(*options)
+
+
+@pytest.mark.parametrize("clock_is_late", [False, True])
+def test_expired_points_are_skipped_and_counted(server, dest, merge, monkeypatch, clock_is_late):
+    now = time.time_ns() // 10**6
+    for device in ("short", "long"):
+        server.sql(f"INSERT INTO root.a.{device}(time, v, w) VALUES ({now - 3 * HOUR}, 1, 1), ({now}, 2, null)")
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.a.**", "SET TTL TO root.a.short 1h")
+    if clock_is_late:
+        monkeypatch.setattr("iotdb_cluster.cli.merge_command.time_ns", lambda: 0)
+
+    written, skipped = merge()
+
+    assert ("root.a: 4 points written", True) == (written, skipped.startswith("2 points skipped, older than the TTL"))
+    server.sql("UNSET TTL TO root.a.short")
+    assert "root.a: 2 points written" == merge()[0]
+
+
+def test_a_changed_type_takes_exact_values_and_the_others_are_named(server, dest):
+    types = {"wider": "INT64", "whole": "DOUBLE", "word": "DOUBLE", "day": "DATE", "text": "TEXT", "below": "INT32"}
+    server.sql(
+        *(f"CREATE TIMESERIES root.a.d.{name} {kind}" for name, kind in types.items()),
+        "CREATE TIMESERIES root.a.d.old(nick) INT32",
+        "INSERT INTO root.a.d(time, wider, whole, word, day, text, below, old) VALUES "
+        f"(1, 5, 2.0, 1.5, '2024-02-05', 'a', 1, 1), (2, {2**53 + 1}, 2.5, 1.5, null, null, null, null)",
+    )
+    server.run("backup", dest)
+    types = {"wider": "DOUBLE", "whole": "INT32", "word": "TEXT", "day": "INT32", "text": "STRING", "below.x": "INT32"}
+    server.sql(
+        "DELETE TIMESERIES root.**",
+        *(f"CREATE TIMESERIES root.a.d.{name} {kind}" for name, kind in types.items()),
+        "CREATE TIMESERIES root.a.d.new(nick) INT32",
+    )
+
+    done = command("restore", dest, "--merge", "--node", server.address)
+
+    assert 1 == done.status
+    assert {
+        "root.a: 4 points written",
+        "1 series created",
+        "1 point skipped: root.a.d.wider was INT64, and is DOUBLE now",
+        (
+            "1 point skipped: root.a.d.whole was DOUBLE, and is INT32 now; "
+            "ALTER TIMESERIES ... SET DATA TYPE DOUBLE widens the series"
+        ),
+        "2 points skipped: root.a.d.word was DOUBLE, and is TEXT now",
+        "1 point skipped: root.a.d.day was DATE, and is INT32 now",
+        "1 point skipped: root.a.d.below cannot be created, because other series lie above or below it now",
+    } == set(map(str.strip, done.out.splitlines()))
+    assert "root.a.d.old is created without its alias" in done.err
+    assert [(1, 5.0, 2, "a", 1, None)] == server.sql("SELECT wider, whole, text, old, nick FROM root.a.d")
+
+
+def test_a_continuous_query_computes_the_merged_points_again(server, dest, merge):
+    server.sql(
+        f"INSERT INTO root.raw.d(time, v) VALUES (0, 1), (1, 2), ({HOUR}, 4)",
+        "CREATE CQ c BEGIN SELECT sum(v) INTO root.sums.d(v) FROM root.raw.d GROUP BY(1h) END",
+    )
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.raw.d.v WHERE time >= 1")
+    wait_for(lambda: server.sql("SELECT v FROM root.sums.d") == [(0, 1)], "the sums after the DELETE")
+    merge("--database", "root.raw")
+    wait_for(lambda: server.sql("SELECT v FROM root.sums.d") == [(0, 3), (HOUR, 4)], "the sums after the merge")
+
+
+def test_a_dropped_target_gets_the_results_of_expired_points_back(server, dest, merge):
+    recent = (time.time_ns() // 10**6 // HOUR - 3) * HOUR
+    sums, results = "SELECT v FROM root.sums.d", [(0, 3), (recent, 4)]
+    server.sql(
+        "SET TIME_ZONE = 'UTC'",
+        f"INSERT INTO root.raw.d(time, v) VALUES (0, 1), (1, 2), ({recent}, 4)",
+        "CREATE CQ c BEGIN SELECT sum(v) INTO root.sums.d(v) FROM root.raw.d GROUP BY(1h) END",
+    )
+    wait_for(lambda: server.sql(sums) == results, "the sums")
+    server.sql("SET TTL TO root.raw 30d", "SET TTL TO root.sums 100y")
+    server.run("backup", dest)
+    server.sql("DROP DATABASE root.sums", f"INSERT INTO root.raw.d(time, v) VALUES ({recent}, 5)")
+    wait_for(lambda: (recent, 5) in server.sql(sums), "the target again")
+
+    refusal = server.refusal("restore", dest, "--database", "root.sums")
+    assert ("query c " in refusal, "--merge" in refusal, "drop it" in refusal) == (True, True, False)
+    assert "SET TTL" in merge("--database", "root.sums")[-1]
+
+    server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({recent + HOUR}, 6)")
+    wait_for(lambda: (recent + HOUR, 6) in server.sql(sums), "a later run")
+    assert [(0, 3), (recent, 5), (recent + HOUR, 6)] == server.sql(sums)
+
+
+def test_an_interrupted_merge_keeps_its_generation_and_is_completed(server, dest, merge, monkeypatch):
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1)")
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.a.**")
+    with monkeypatch.context() as patch:
+        patch.setattr(LiveDatabase, "write", power_cut)
+        server.refusal("restore", dest, "--merge")
+    merge("--dry-run")
+    assert "generation 1 is kept" in server.run("backup", dest, "--keep", "1")
+    assert ["root.a: 1 point written"] == merge("--at", "1")
+    assert "removed generation 1" in server.run("backup", dest, "--keep", "1")
+
+
+def test_existing_points_are_read_strongly_whatever_the_setting(server, dest, merge, monkeypatch):
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1)")
+    server.run("backup", dest)
+    begin, levels = DeviceService._begin, set()
+    monkeypatch.setattr(
+        DeviceService, "_begin", lambda self, login, *more: levels.add(login.consistency) or begin(self, login, *more)
+    )
+    merge()
+    assert {"strong"} == levels
+
+
+def test_only_root_may_merge_or_count(server, dest):
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1)")
+    server.run("backup", dest)
+    server.sql("CREATE USER anna 'first-word'", "GRANT BACKUP ON root.** TO USER anna")
+    server.sql("GRANT WRITE ON root.** TO USER anna", "INSERT INTO root.a.d(time, v) VALUES (1, 2)")
+    for more in ((), ("--dry-run",)):
+        refusal = server.refusal("restore", dest, "--merge", *more, "--user", "anna", "--password", "first-word")
+        assert "only root may" in refusal
+    account = Account("anna", "first-word", "UTC")
+    with (
+        closing(ClusterCalls([server.node.client_address], account)) as calls,
+        pytest.raises(RequestError, match="root"),
+    ):
+        LiveDatabase(calls, "root.new").create(None, [])
+    assert [(1, 2)] == server.sql("SELECT v FROM root.a.d")
+
+
+def test_wrong_options_are_refused_before_anything_is_written(server, dest):
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1)")
+    server.run("backup", dest)
+    server.sql("DELETE FROM root.a.**")
+    for words, advice in [
+        (["--dry-run"], "need --merge"),
+        (["--start", "0"], "need --merge"),
+        (["--merge", "--with-ttl"], "changes no time to live"),
+        (["--merge", "--path", "root.a.d.v", "--path", "root.a.d"], "root.a.d matches no series"),
+        (["--merge", "--start", "2", "--end", "1"], "later than"),
+        (["--merge", "--end", "noon"], "is not a time"),
+        (["--merge", "--as", "root.a.d"], "lies in the database root.a"),
+    ]:
+        assert advice in server.refusal("restore", dest, *words)
+    assert [] == server.sql("SELECT v FROM root.a.d")
+    assert [] == list(dest.glob("generations/*restore*"))

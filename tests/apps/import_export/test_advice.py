@@ -1,0 +1,149 @@
+"""Advice works: the options that a refusal names, passed to the command as they are printed, give the right points."""
+
+import re
+import shlex
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from iotdb_cluster.cli import import_command
+from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.types.precision import Precision
+from tests.apps.import_export.rig import PREFIX, SAMPLES, Store, imported, ms, steps
+from tests.apps.import_export.test_samples import AUTUMN, RIGHT, THREE, TWO
+
+A, B, C = (f"2024-03-14 10:{minute}0" for minute in range(3))
+NAMES = r"the names of its {} columns are missing above line {}\. Pass them as (--names) time,"
+EPW = "year,month,day,hour,minute,flags,temp,dew,rh,pressure,direct,normal"
+
+# The file; the first options; the refusal, whose group is the advice; what only the user knows; times; values.
+REFUSED_SAMPLES = [
+    ("autumn_sorted_by_clock.csv", "", r"2 of 6 rows would be overwritten, .* such as (--time-zone=\S+)\.", "", AUTUMN,
+     {"kWh": [1.5, 2.5, 3.5, 4.5, 5.5, 6.5]}),
+    ("buoy_gaps.txt", "", r"column 'WSPD', line 4: 'MM' .* TEXT, and 2 more\. .* pass (--null .*?);", "", THREE,
+     {"WSPD": [12, 4.5], "PRES": [1012, 1012.5], "WTMP": [10.5, 9.5]}),
+    ("hash_header.dat", "", NAMES.format(5, 6), "n,time,temp,depth,salt", THREE,
+     {"n": [1, 2, 3], "temp": [7.25, 7.5, 7.75], "depth": [3.5, 3.75, 4], "salt": [30.5, 30.5, 30.75]}),
+    ("hour_24_minute_60.epw", "", NAMES.format(12, 9), EPW, steps("2024-03-14 22:00", 3, 60),
+     {"minute": [60] * 3, "flags": ["A7A7"] * 3, "temp": [5.5, 5, 4.5], "dew": [2.5, 2, 1.5], "rh": [81, 82, 83],
+      "pressure": [100400, 100350, 100300], "direct": [0] * 3, "normal": [1415] * 3}),
+    ("iotdb_by_device.csv", "", r"2 of 4 rows would be overwritten, .* pass (--device-column '\w+')", "", TWO,
+     {"root.samples.iotdb3.a.temp": [20.5, 20.75], "root.samples.iotdb3.a.n": [7, 8],
+      "root.samples.iotdb3.b.temp": [18.25, 18.5], "root.samples.iotdb3.b.n": [1, 2]}),
+    ("nan_time.csv", "", "line 2, column 'time': 'NaN' is not a time.* (--bad-rows) FILE", "bad.csv", TWO[:1],
+     {"temp": [20.5]}),
+    ("narrow_by_tag.csv", "--device-column ''", "2 of 4 rows would be overwritten, .* pass (--device-column)", "Tag",
+     TWO, {"FIC101.PV.Value": [61.5, 62], "TI205.PV.Value": [18.25, 18.5]}),
+    ("no_header.csv", "", NAMES.format(3, 1), "time,temp,rh", THREE, {"temp": [20.5, 20.75, 21], "rh": [44, 45, 46]}),
+    ("seconds_since_start.lvm", "", "no column has times.* pass (--start-time '.*')", "",
+     ms("2024-03-14 10:00:00.250", "2024-03-14 10:00:00.750", "2024-03-14 10:00:01.250"),
+     {"Pressure": [1.5, 1.75, 2], "Temperature": [20.5, 20.75, 21]}),
+    ("sections.mon", "--bad-rows bad.csv", NAMES.format(5, 14), "date,time,pressure,temp,salt", THREE,
+     {"pressure": [10.25, 10.5, 10.75], "temp": [9.5, 9.75, 10], "salt": [0.125, 0.25, 0.375]}),
+    ("spring_gap.csv", "--time-zone Europe/Berlin", r"2 of 5 rows .* no summer time, pass (--time-zone=\S+)\.", "",
+     steps("2024-03-31 00:30", 5, 30), {"temp": [1, 2, 3, 4, 5]}),
+]  # fmt: skip
+
+# The same with the text of a file.
+REFUSED_TEXTS = {
+    "one correction among many rows": (
+        "time,x\n" + "".join(f"{TWO[0] + n},{n}\n" for n in range(200)) + f"{TWO[0] + 199},-1\n",
+        "", "1 of 201 rows would be overwritten, .* (--keep-last)", "",
+        [TWO[0] + n for n in range(200)], {"x": [*range(199), -1]}),
+    "a word that is a value": (
+        f'time,"mode, hall"\n{A},1\n{B},auto\n', "", "to store strings, pass (--types '.*')", "",
+        TWO, {"mode, hall": ["1", "auto"]}),
+    "a word with an apostrophe": (
+        f"time,x\n{A},1\n{B},can't read\n", "", "pass (--null .*?);", "", TWO[:1], {"x": [1]}),
+    "two words": (
+        f"time,x,y\n{A},1,LO\n{B},ERR,2\n{C},3,3\n", "", "pass (--null .*?);", "", THREE, {"x": [1, 3], "y": [2, 3]}),
+    "a word of one tag": (
+        f"tag,time,value\na,{A},1\nb,{A},2\na,{B},3\nb,{B},auto\n", "", "of root.p.b.value.* pass (--types '.*')", "",
+        TWO, {"a.value": [1, 3], "b.value": ["2", "auto"]}),
+    "a column without a name beside one called 1": (
+        f",time,1\nx,{A},5\n", "", r"or (--skip-column \S+)\.", "", TWO[:1], {"1": [5]}),
+    "too few names": (
+        f"time,x\n{A},1,2\n{B},3,4\n", "", "above line 2; line 1 has 2 cells. Pass them as (--names)", "time,x,y",
+        TWO, {"x": [1, 3], "y": [2, 4]}),
+    "names between semicolons above too many values between blanks": (
+        f"MONITOR\n\nDate(yyyy/MM/dd); Time(hh:mm); Flow;\n\n{A} 49 0\n{B} 48 1\n", "", NAMES.format(4, 5),
+        "date,time,flow,state", TWO, {"flow": [49, 48], "state": [0, 1]}),
+    "a time column for each series": (
+        f"Time,a,Time,b\n{A},1,{B},2\n", "", r"pass (--time-column \d), and --skip-column",
+        "--skip-column 3 --skip-column b", TWO[:1], {"a": [1]}),
+    "seconds under a heading for the time": (
+        "Time (s),x\n0,1\n600,2\n", "", "implausible time 1970.* pass (--start-time) with", f"'{A}'",
+        TWO, {"x": [1, 2]}),
+    "a format without a year": (
+        "time,x\n14 Mar 10:00,1\n", "--time-format '%d %b %H:%M'", "has no year; pass (--year)", "2024",
+        TWO[:1], {"x": [1]}),
+    "several lists in JSON": (
+        f'{{"errors": [{{"code": 1}}], "a": {{"rows": [{{"time": "{A}", "x": 1}}, {{"time": "{B}", "x": 2}}]}}}}',
+        "", "some.txt: has several lists of objects: errors, a.rows.* (--member .*)", "", TWO, {"x": [1, 2]}),
+}  # fmt: skip
+
+
+@pytest.fixture
+def follow(monkeypatch, tmp_path):
+    """Runs the command until it is refused, and then again with the advice. Returns what that has stored."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("TZ", "UTC")
+    app = typer.Typer()
+    app.command()(import_command.import_)
+
+    def run(path: Path, options: str, store: Store):
+        def into_store(files, options, zone, log_in, bad_rows, *more, **flags):
+            imported(*files, zone=zone, store=store, bad_rows=bad_rows, **asdict(options))
+
+        monkeypatch.setattr(import_command, "_import", into_store)
+        return CliRunner().invoke(app, [str(path), "--prefix", PREFIX, *shlex.split(options)]).exception
+
+    def refused_then_advised(path: Path, options: str, refusal: str, own_part: str) -> Store:
+        store = Store()
+        error = run(path, options, store)
+        assert isinstance(error, ValueRefused), error
+        assert {} == store.points
+        advice = re.search(refusal, error.message)
+        assert advice, error.message
+        assert None is run(path, f"{options} {advice[1]} {own_part}", store)
+        return store
+
+    return refused_then_advised
+
+
+@pytest.mark.parametrize("case", REFUSED_SAMPLES, ids=lambda case: case[0])
+def test_the_advice_for_a_sample_leads_to_its_points(follow, case):
+    name, options, refusal, own_part, times, values = case
+    store = follow(SAMPLES / name, options, refusal, own_part)
+    assert (times, values) == (store.times, store.values)
+
+
+@pytest.mark.parametrize("kind", REFUSED_TEXTS)
+def test_the_advice_for_a_kind_of_file_leads_to_its_points(follow, tmp_path, kind):
+    text, options, refusal, own_part, times, values = REFUSED_TEXTS[kind]
+    (tmp_path / "some.txt").write_text(text)
+    store = follow(tmp_path / "some.txt", options, refusal, own_part)
+    assert (times, values) == (store.times, store.values)
+
+
+@pytest.mark.parametrize(("digits", "unit"), [("100750", "us"), ("100250001", "ns")])
+def test_times_that_differ_below_the_unit_of_the_cluster_name_the_setting(read, digits, unit):
+    text = f"time,tag,x\n{A}:00.100250Z,a,1\n{A}:00.{digits}Z,a,2\n{A}:00.100250Z,b,3\n"
+    with pytest.raises(ValueRefused, match=rf"differ only below the millisecond.* timestamp_precision: {unit}\."):
+        read(text, device_columns=["tag"])
+    store = read(text, device_columns=["tag"], store=Store(precision=Precision(unit)))
+    assert {"a.x": [1, 2], "b.x": [3]} == store.values
+
+
+def test_rows_with_equal_fine_times_do_not_get_that_advice(read):
+    with pytest.raises(ValueRefused, match="If a column names the device"):
+        read(f"time,x\n{A}:00.100250Z,1\n{A}:00.100250Z,2\n")
+
+
+def test_each_sample_has_a_test():
+    tested = {case[0] for case in [*RIGHT, *REFUSED_SAMPLES]}
+    # Line protocol needs a node, so `test_import.py` has that sample.
+    assert {".gitattributes", "README.md", "influx_export.lp"} == {each.name for each in SAMPLES.iterdir()} - tested

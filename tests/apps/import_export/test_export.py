@@ -1,0 +1,116 @@
+"""What `export` does for spreadsheets and for types, against a real node."""
+
+import csv
+import json
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from iotdb_cluster.apps.import_export.exporter.exporter import export_query
+from iotdb_cluster.cli import main
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import CommandRefused
+from tests.nodes.rig import one_node
+
+FORMULAS = ["=1+1", "+49 30", "-5", "@home", "'=1", "it's"]
+
+
+@pytest.fixture(scope="module")
+def session(tmp_path_factory):
+    with (
+        one_node(tmp_path_factory.mktemp("node"), enable_auto_create_schema=True) as node,
+        Session([node.client_address], dialect="current") as opened,
+    ):
+        yield opened
+
+
+@pytest.fixture
+def run(session, monkeypatch, tmp_path):
+    monkeypatch.setenv("IOTDB_NODE", "{}:{}".format(*session.open().node))
+    monkeypatch.chdir(tmp_path)
+
+    def invoke(*arguments):
+        done = CliRunner().invoke(main.app, list(arguments))
+        assert 0 == done.exit_code, done.exception
+        return done.stdout
+
+    return invoke
+
+
+def content(session, database):
+    """The type and the points of each series."""
+    types = {row[0]: row[3] for row in session.query(f"SHOW TIMESERIES {database}.**")}
+    return {
+        path: (kind, list(session.query("SELECT {2} FROM {0}".format(*path.rpartition(".")))))
+        for path, kind in types.items()
+    }
+
+
+def comes_back(run, session, database, *arguments):
+    before = content(session, database)
+    run("export", *arguments)
+    session.execute(f"DROP DATABASE {database}")
+    run("import", arguments[1])
+    return len(before) > 0 and before == content(session, database)
+
+
+def second_column(text):
+    return [row[1] for row in csv.reader(text.splitlines())][1:]
+
+
+def test_formulas_stay_text_in_a_file_and_come_back(run, session):
+    session.insert_tablet("root.sheet.d", ["note", "x"], ["TEXT", "DOUBLE"], range(6), [FORMULAS, [-1.5] * 6])
+    assert comes_back(run, session, "root.sheet", "SELECT note, x FROM root.sheet.d", "out.csv")
+    guarded = [f"'{each}" for each in FORMULAS[:-1]] + ["it's"]
+    assert guarded == second_column(Path("out.csv").read_text())
+    assert ",-1.5\n" in Path("out.csv").read_text()
+    run("export", "root.sheet.d.note", "raw.csv", "--no-guard")
+    assert FORMULAS == second_column(Path("raw.csv").read_text())
+    for command in ("read", "root.sheet.d.note"), ("sql", "--format", "csv", "-e", "SELECT note FROM root.sheet.d"):
+        assert (FORMULAS, guarded) == (second_column(run(*command)), second_column(run(*command, "--guard")))
+
+
+@pytest.mark.parametrize("file", ["out.csv", "out.json"])
+@pytest.mark.parametrize("ending", ["", " GROUP BY DEVICE"])
+def test_a_typed_header_keeps_all_types(run, session, file, ending):
+    database = f"root.typed_{file[4:]}{len(ending)}"
+    values = {"BOOLEAN": "true", "INT32": 1, "INT64": 2, "FLOAT": 4.4, "DOUBLE": 5, "TEXT": "'1,5'", "STRING": "'true'",
+              "BLOB": "X'00ff'", "DATE": "'2024-02-29'", "TIMESTAMP": 7}  # fmt: skip
+    for kind, value in values.items():
+        session.execute(f"CREATE TIMESERIES {database}.d.a_{kind} {kind}")
+        session.execute(f"INSERT INTO {database}.d(time, a_{kind}) VALUES (1, {value})")
+    assert comes_back(run, session, database, f"SELECT * FROM {database}.d{ending}", file, "--typed-header")
+
+
+@pytest.mark.parametrize(
+    ("file", "query"),
+    [
+        ("out.csv", "SELECT * FROM {} GROUP BY DEVICE"),
+        ("out.parquet", "SELECT * FROM {} WHERE time > 0 GROUP BY DEVICE"),
+        ("out.json", "SELECT * FROM {}.** ALIGN BY DEVICE"),
+    ],
+)
+def test_a_name_may_have_different_types_on_different_devices(run, session, file, query):
+    database = f"root.mixed_{file[4:]}"
+    for device, kind, value in ("a", "INT32", 1), ("a.inner", "TEXT", "007"), ("b", "INT32", 3), ("c", "FLOAT", 4.5):
+        session.insert_tablet(f"{database}.{device}", ["x", "t-1"], [kind, "DOUBLE"], [1], [[value], [0.5]])
+    dialect = ["--dialect", "current"] if "ALIGN" in query else []
+    assert comes_back(run, session, database, query.format(database), file, *dialect)
+
+
+def test_a_path_means_the_same_in_both_dialects(run, session):
+    session.insert_tablet("root.both.d", ["x"], ["INT32"], [1], [[5]])
+    run("export", "root.both", "path.json", "--todays-sql")
+    run("export", "SELECT x + 1 AS y FROM root.both.**", "query.json", "--todays-sql")
+    assert [[5], [6]] == [
+        list(json.loads(Path(file).read_text())[0].values())[1:] for file in ("path.json", "query.json")
+    ]
+
+
+def test_no_replace_keeps_a_file_that_appears_during_the_export(session, tmp_path):
+    session.execute("INSERT INTO root.race.d(time, v) VALUES (1, 1)")
+    file = tmp_path / "race.csv"
+    with pytest.raises(CommandRefused, match="exists"):
+        export_query(session, "SELECT v FROM root.race.d", file, None, lambda _: file.touch(), may_replace=False)
+    assert {file: b""} == {path: path.read_bytes() for path in tmp_path.iterdir()}

@@ -1,0 +1,61 @@
+"""Rows inside JSON objects, and the limits that keep a small file from filling the memory."""
+
+import json
+
+import pytest
+
+from iotdb_cluster.apps.import_export.importer.sources import json_rows
+from iotdb_cluster.errors import RequestError
+from tests.apps.import_export.rig import steps
+
+A, B = "2024-03-14 10:00", "2024-03-14 10:10"
+ROWS = [{"time": A, "x": 1}, {"time": B, "x": 2}]
+
+
+def test_an_object_around_the_table_is_left_out_with_a_note(read):
+    store = read(json.dumps({"created": "2025-01-01", "errors": [], "data": {"unit": "V", "rows": ROWS}}))
+    assert (steps(A, 2), {"x": [1, 2]}) == (store.times, store.values)
+    assert "the rows are the objects in 'data.rows'; left out around them: created, errors, data_unit" in store.notes
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_each_row_gets_the_values_of_the_objects_around_it(read, is_wrapped):
+    sensors = [{"id": "idle", "rows": []}, {"id": "a", "rows": ROWS}, {"id": "b", "rows": ROWS}]
+    text = json.dumps({"sensors": sensors} if is_wrapped else sensors)
+    assert {"a.x": [1, 2], "b.x": [1, 2]} == read(text, device_columns=["id"]).values
+
+
+def test_the_time_may_stand_around_the_list_and_equal_keys_stay_apart(read):
+    text = json.dumps({"time": A, "id": 7, "probes": [{"id": "a", "x": 1}, {"id": "b", "x": 2}]})
+    assert {"a.id": [7], "a.x": [1], "b.id": [7], "b.x": [2]} == read(text, device_columns=["probes_id"]).values
+
+
+def test_a_list_that_is_not_there_is_named(read):
+    with pytest.raises(RequestError, match="--member: some.csv has no list of objects 'other'"):
+        read(json.dumps({"rows": ROWS}), member="other")
+
+
+@pytest.mark.parametrize(
+    ("value", "message"),
+    [
+        (json.dumps({"k" * 200_000: dict.fromkeys(range(9_000), 1)}), "has more than 1,000 characters"),
+        (json.dumps(dict.fromkeys(range(10_001), 1)), "has more than 10,000 keys"),
+        ("[" * 900 + "]" * 900, "more than 50 lists and objects inside each other"),
+        ("[" * 100_000, "more than 50 lists and objects inside each other"),
+        ('{"a":' * 60 + "1" + "}" * 60, "more than 50 lists and objects inside each other"),
+        ('[{"a":' * 60 + "1" + "}]" * 60, "more than 50 lists and objects inside each other"),
+    ],
+    ids=["long key", "many keys", "lists", "open lists", "objects", "lists of rows"],
+)
+def test_json_beyond_a_limit_is_refused_with_that_limit(read, value, message):
+    with pytest.raises(RequestError, match=f"some.csv: .*{message}"):
+        read(f'{{"time": "{A}", "x": {value}}}')
+
+
+def test_only_a_single_object_is_limited_in_its_values(read, monkeypatch):
+    monkeypatch.setattr(json_rows, "CHUNK_BYTES", 100)
+    monkeypatch.setattr(json_rows, "VALUES_MAX", 50)
+    rows = [{"time": at, "x": 1} for at in steps(A, 40)]
+    assert steps(A, 40) == read(json.dumps(rows)).times
+    with pytest.raises(RequestError, match="is not a JSON object of at most 16 MiB and 50 values"):
+        read(json.dumps({"rows": rows}))

@@ -1,0 +1,95 @@
+"""Random queries of a spread database give the answers of a real PostgreSQL, with and without pushdown.
+
+`FIRST=n` chooses the seed, and `QUERIES=n` the number of queries for each precision.
+"""
+
+import math
+import os
+from collections import Counter
+from random import Random
+
+import pytest
+
+from iotdb_cluster.apps.standard_sql.engine import parse
+from iotdb_cluster.apps.standard_sql.engine.pushdown import limits
+from iotdb_cluster.apps.standard_sql.errors import PgError
+from tests.apps.standard_sql.engine.postgres import postgres_answer, real_postgres
+from tests.apps.standard_sql.engine.random_queries import POSTGRES_FUNCTIONS, Queries, for_postgres
+from tests.apps.standard_sql.engine.random_rows import MOMENTS, ZONES, load
+from tests.apps.standard_sql.engine.rig import Database, Row, opened, read
+from tests.nodes.rig import CALM, new_nodes, running, wait_until_settled
+
+SEED = int(os.environ.get("FIRST", "1"))
+QUERIES = int(os.environ.get("QUERIES", "400"))
+QUERIES_OF_A_DATABASE = 100
+
+SAMPLE_ROWS = [(5, 40), limits.SAMPLE_ROWS]
+"""With the low values, few rows take the paths of many."""
+
+PLAN_PARTS = {"Rows of", "Newest rows of", "Aggregates of", "values:", "groups:"}
+PLAN_PARTS |= {f"{end} {unit}:" for end in ("newest", "oldest") for unit in ("rows", "windows")}
+"""Each rule of the pushdown must have been compared."""
+
+
+@pytest.mark.long
+@pytest.mark.search
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("precision", ["ms", "us", "ns"])
+def test_random_queries(precision, tmp_path, monkeypatch):
+    random = Random(f"{SEED} {precision}")
+    scans, differences = Counter(), []
+    nodes = new_nodes(tmp_path, 3, replica_num=2, timestamp_precision=precision, **CALM)
+    with running(nodes), real_postgres() as postgres:
+        wait_until_settled(nodes)
+        postgres.execute(POSTGRES_FUNCTIONS)
+        for number in range(QUERIES // QUERIES_OF_A_DATABASE):
+            with opened(random.choice(nodes), f"random{number}") as database:
+                database.execute("CREATE DATABASE $ WITH DATA_REGION_GROUP_NUM=3")
+                postgres.execute("DROP TABLE IF EXISTS m, e")
+                moments = random.sample(MOMENTS, random.choice([1, 1, 2]))
+                load(random, moments, database, postgres)
+                monkeypatch.setattr(limits, "SAMPLE_ROWS", random.choice(SAMPLE_ROWS))
+                queries = Queries(random, moments)
+                for _ in range(QUERIES_OF_A_DATABASE):
+                    sql, zone = queries.next(), random.choice(ZONES)
+                    database.engine.time_zone = zone
+                    postgres.execute(f"SET TIME ZONE '{zone}'")
+                    names, rows = postgres_answer(postgres, for_postgres(sql))
+                    if (difference := difference_of(database, sql, names, rows)) is not None:
+                        differences.append(f"{zone}: {sql}\n    {difference}")
+                    else:
+                        scans.update(part for line in database.plan(sql) for part in PLAN_PARTS if part in line)
+
+    assert not differences, f"FIRST={SEED}, {len(differences)} differences:\n" + "\n".join(differences[:20])
+    assert PLAN_PARTS == set(scans)
+
+
+def difference_of(database: Database, sql: str, names: list[str], expected: list[Row]) -> str | None:
+    for pushdown in (False, True):
+        database.engine.pushdown = pushdown
+        try:
+            schema = database.engine.describe(parse(sql)).schema
+            with database.engine.execute(parse(sql)) as result:
+                rows = read(result)
+        except PgError as error:
+            return f"{pushdown=}: {error.message}"
+        if names != schema.names or schema != result.schema:
+            return f"{pushdown=}: the columns are {result.schema}, but should be {names}, as in {schema}"
+        if len(rows) != len(expected):
+            return f"{pushdown=}: {len(rows)} rows instead of {len(expected)}"
+        for own, right in zip(sorted(rows, key=order_of), sorted(expected, key=order_of), strict=True):
+            if not all(map(is_alike, own, right)):
+                return f"{pushdown=}: {own} instead of {right}"
+    return None
+
+
+def order_of(row: Row) -> list[str]:
+    """Decimals that differ in their last digits, or only in their type, get the same place."""
+    rounded = [f"{value + 0.0:.9g}" if type(value) in (int, float) else str(value) for value in row]
+    return rounded + [repr(value + 0.0) + str(value) for value in row if type(value) in (int, float)]
+
+
+def is_alike(own: object, right: object) -> bool:
+    if isinstance(own, float) and isinstance(right, int | float):
+        return math.isclose(own, right, rel_tol=1e-11, abs_tol=1e-11)
+    return own == right

@@ -1,0 +1,16 @@
+"""A node warns if Python runs without the interpreter lock."""
+
+import sys
+
+import pytest
+from structlog.testing import capture_logs
+
+from iotdb_cluster.server.node import interpreter
+
+
+@pytest.mark.parametrize(("has_lock", "events"), [(True, []), (False, ["interpreter_lock_off"])])
+def test_a_node_warns_only_without_the_lock(monkeypatch, has_lock, events):
+    monkeypatch.setattr(sys, "_is_gil_enabled", lambda: has_lock, raising=False)
+    with capture_logs() as logged:
+        interpreter.warn_without_lock()
+    assert events == [line["event"] for line in logged]

@@ -1,0 +1,54 @@
+"""Only the removal of a living node is refused for lack of room."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from iotdb_cluster.clock import MonotonicClock
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import DiskNearlyFull, Unreachable
+from iotdb_cluster.pending import drive
+from iotdb_cluster.server.requests.removal_room import check_room
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.partition.placement import Placement
+from iotdb_cluster.storage.partition.roster import Roster
+from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
+from iotdb_cluster.storage.partition.table import PartitionTable
+from iotdb_cluster.types.sizes import MIB
+from tests.storage.partition.rosters import node
+
+RESERVE_MB = 8
+ALIVE = SimpleNamespace(node=node(4))
+
+
+def refusal(free_mb, response):
+    """Node 1 must copy 100 MB when node 4 is removed. `response` is what `hello` gets at the address of node 4."""
+    table = PartitionTable.initial(map(node, (1, 2, 3, 4)), replica_num=3, slot_count=SLOT_COUNT)
+    name = next(name for name in map("root.hall{}".format, range(99)) if table.header_of(slot_of(name)) == 2)
+    state = MetaState(roster=Roster.bootstrapped(table), placement=Placement(sizes={name: {slot_of(name): 100 * MIB}}))
+    context = Mock(settings=Settings(disk_reserve_mb=RESERVE_MB))
+    context.peers.introduce = AsyncMock(side_effect=[response])
+    spare = {identifier: (mb - 2 * RESERVE_MB) * MIB for identifier, mb in free_mb.items()}
+    try:
+        drive(check_room(context, Mock(spare_bytes=lambda *_: spare), state, node(4)), MonotonicClock())
+    except DiskNearlyFull as error:
+        return error.message
+    return None
+
+
+def test_the_refusal_names_only_the_node_that_needs_room():
+    assert "other nodes: 10.0.0.1:9001 lacks 88 MB. Make" in refusal({1: 20, 2: 0}, ALIVE)
+
+
+@pytest.mark.parametrize(
+    ("free_mb", "response"),
+    [
+        pytest.param({1: 100}, ALIVE, id="it may just fit"),
+        pytest.param({}, ALIVE, id="the free disk is unknown"),
+        pytest.param({1: 20}, Unreachable("nobody there"), id="the node is dead"),
+        pytest.param({1: 20}, SimpleNamespace(node=node(9, 9004)), id="a new node has its address"),
+    ],
+)
+def test_a_removal_passes_if(free_mb, response):
+    assert None is refusal(free_mb, response)

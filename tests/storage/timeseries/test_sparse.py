@@ -1,0 +1,156 @@
+"""Rows with few of many measurements: they cost by the point, and a store holds what the model holds."""
+
+from collections import Counter
+from random import Random
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from iotdb_cluster.storage.columns import sparse
+from iotdb_cluster.storage.timeseries.parquet import writer
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4
+from iotdb_cluster.types.plans import CreateSeriesPlan, DeletePlan, InsertPlan
+from iotdb_cluster.types.schema import DataType, Measurement
+from tests.storage.timeseries.timeseries_model import block, comparable, read_all, tablet
+from tests.storage.timeseries.turning_world import TurningWorld, layouts
+from tests.storage.timeseries.world import SPECIAL
+
+D = DataType.DOUBLE
+
+
+def played(seed: int) -> Counter[str]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sparse, "CELLS_PER_POINT", 2)
+        patch.setattr(writer, "SPARSE_GROUP_BYTES", 6_000)
+        world = TurningWorld(Random(seed))
+        world.run(steps=40)
+        world.check_files_alone()
+    return world.happened
+
+
+@pytest.mark.slow
+@settings(max_examples=settings().max_examples // 50)
+@given(seed=st.integers(0, 2**32))
+def test_a_device_that_turns_sparse_and_dense_again_holds_what_the_model_holds(seed: int) -> None:
+    played(seed)
+
+
+@pytest.mark.slow
+def test_the_turning_device_reaches_both_layouts_and_compactions() -> None:
+    happened = sum(map(played, range(2)), Counter[str]())
+    assert {"sparse", "dense", "CompactionJob", "crash"} <= set(happened), happened
+
+
+def wide_device(bench: Any, columns: int) -> list[str]:
+    names = [f"s{number}" for number in range(columns)]
+    bench.device("root.sg.d")
+    bench.write(CreateSeriesPlan("root.sg", ("root.sg.d",), tuple(Measurement(name, D) for name in names)))
+    return names
+
+
+def write_sparse(bench: Any, names: list[str], times: range) -> None:
+    """Row t has the value t for the measurement t, modulo their number."""
+    bench.write(*(InsertPlan(time, "root.sg.d", (names[time % len(names)],), (str(time),)) for time in times))
+
+
+def test_ten_times_the_measurements_take_about_the_same_space(bench_over: Any) -> None:
+    sizes = []
+    for columns in (100, 1_000):
+        bench = bench_over()
+        write_sparse(bench, wide_device(bench, columns), range(5_120))
+        in_memory = bench.store.memory_bytes
+        bench.flush()
+        sizes.append((in_memory, sum(file.size for file in bench.store.snapshot().manifest.files)))
+        assert [(time, time) for time in range(7, 5_120, columns)] == read_all(bench.store, "root.sg.d.s7")
+    assert all(wide < 2 * narrow for narrow, wide in zip(*sizes, strict=True))
+
+
+def test_a_read_of_many_series_joins_the_blocks_also_if_the_newest_is_small(bench: Any) -> None:
+    names = wide_device(bench, 400)
+    for first, rows in [*((100 * number, 40) for number in range(10)), (1_000, 2)]:
+        times = range(first, first + rows)
+        bench.write(block("root.sg", [("root.sg.d", time, {(names[time % 400], D): 0.5}) for time in times]))
+    (reader,) = bench.store.open_devices(["root.sg.d"], len(names))
+    reader.close()
+    assert 1 == len(bench.store._state.databases["root.sg"].active.blocks)
+
+
+def test_a_file_is_dense_if_only_its_first_rows_are_sparse(bench: Any) -> None:
+    names = wide_device(bench, 50)
+    write_sparse(bench, names, range(200))
+    bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 100)), list(range(200, 300))))
+    bench.flush()
+    assert {"dense": 1} == layouts(bench.disk)
+
+
+def test_a_file_is_sparse_once_its_dense_rows_are_deleted(bench: Any) -> None:
+    names = wide_device(bench, 50)
+    write_sparse(bench, names, range(100))
+    bench.write(tablet("root.sg.d", dict.fromkeys(names, (D, [0.5] * 100)), list(range(100, 200))))
+    bench.flush()
+    bench.write(DeletePlan(200, "root.sg.d", 100))
+    bench.flush()
+    assert bench.compact()
+    assert {"sparse": 1} == layouts(bench.disk)
+    assert [(7, 7), (57, 57)] == read_all(bench.store, "root.sg.d.s7")
+
+
+def test_sparse_files_wait_for_format_4_and_compaction_converts_the_older_ones(bench_over: Any) -> None:
+    bench = bench_over(format=FORMAT_3, compact_at_tiers=2)
+    names = wide_device(bench, 50)
+    for first in (0, 100):
+        write_sparse(bench, names, range(first, first + 100))
+        bench.flush()
+    assert {"dense": 2} == layouts(bench.disk)
+    bench.store.use_format(FORMAT_4)
+    while bench.compact():
+        pass
+    assert {"sparse"} == set(layouts(bench.disk))
+    assert [(time, time) for time in range(7, 200, 50)] == read_all(bench.store, "root.sg.d.s7")
+
+
+@pytest.mark.parametrize("number", [FORMAT_3, FORMAT_4])
+def test_empty_cells_fill_the_memory_as_long_as_files_must_have_them(bench_over: Any, number: int) -> None:
+    bench = bench_over(format=number, memtable_limit_bytes=1 << 20)
+    write_sparse(bench, wide_device(bench, 500), range(512))
+    assert (number == FORMAT_3) is bench.store.wants_flush()
+    bench.flush()
+    assert not bench.store.wants_flush()
+
+
+def test_files_stay_sparse_while_a_started_node_has_not_applied_its_meta_log(bench_over: Any) -> None:
+    bench = bench_over(compact_at_tiers=2)
+    names = wide_device(bench, 50)
+    for first in (0, 100):
+        write_sparse(bench, names, range(first, first + 100))
+        bench.flush()
+    bench.reopen()
+    bench.store.use_format(FORMAT_2)
+    assert bench.compact()
+    assert {"sparse": 1} == layouts(bench.disk)
+
+
+def test_a_sparse_file_takes_bytes_in_a_measurement_that_is_named_like_a_type(bench: Any) -> None:
+    names = wide_device(bench, 50)
+    bench.device("root.sg.d", DOUBLE=DataType.TEXT)
+    columns = {**dict.fromkeys(names, (D, [0.5] * 100)), "DOUBLE": (DataType.TEXT, [b"\xff"] * 100)}
+    bench.write(tablet("root.sg.d", columns, list(range(-100, 0))))
+    write_sparse(bench, names, range(20_000))
+    bench.flush()
+    assert {"sparse": 1} == layouts(bench.disk)
+    assert (b"\xff", 7.0) == (bench.store.value_at("root.sg.d.DOUBLE", -1), bench.store.value_at("root.sg.d.s7", 7))
+
+
+@pytest.mark.parametrize("data_type", DataType)
+def test_a_sparse_file_keeps_every_value_of_a_type(bench: Any, data_type: DataType) -> None:
+    names, values = [f"s{number}" for number in range(40)], SPECIAL[data_type]
+    bench.device("root.sg.d", **dict.fromkeys(names, data_type))
+    for number, name in enumerate(names):
+        times = list(range(10 * number, 10 * number + len(values)))
+        bench.write(tablet("root.sg.d", {name: (data_type, list(values))}, times))
+    bench.flush()
+    bench.reopen()
+    assert {"sparse": 1} == layouts(bench.disk)
+    assert comparable(list(enumerate(values, 70))) == comparable(read_all(bench.store, "root.sg.d.s7"))
