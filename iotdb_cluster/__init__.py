@@ -1,8 +1,8 @@
 """A time-series database cluster behind the Thrift interface of Apache IoTDB's first Raft cluster module.
 
-The handlers of `cluster.thrift` are in `services/peers`. `metagroup.member.MetaGroupMember` and
-`datagroup.member.DataGroupMember` keep the state behind them (docs/thrift.md, "From a service to the code").
-For a map of all packages, see docs/internals/architecture.md, "Which packages run where".
+The handlers of `cluster.thrift` are in `server/services/peers`. `cluster.metagroup.member.MetaGroupMember` and
+`cluster.datagroup.member.DataGroupMember` keep the state behind them (docs/thrift.md, "From a service to the code").
+For all directories, see docs/internals/architecture.md, "The map".
 
 `iotdb_cluster.connect` and its neighbours are PEP 249; `iotdb_cluster.Session` is what that is made of. They are loaded
 when they are asked for: a node, which imports this package, too, has no use for them.
@@ -10,6 +10,8 @@ when they are asked for: a node, which imports this package, too, has no use for
 
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
+
+from iotdb_cluster.moved_modules import serve_old_paths
 
 if TYPE_CHECKING:
     from iotdb_cluster.client.dbapi import BINARY, DATETIME, NUMBER, ROWID, STRING, Connection, Cursor, connect
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
         Warning,
     )
     from iotdb_cluster.client.session import Session
+
+serve_old_paths()
 
 apilevel = "2.0"
 paramstyle = "qmark"

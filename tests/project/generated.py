@@ -155,7 +155,8 @@ def _python_names() -> Iterator[str]:
     yield "- The methods and attributes of these classes, unless their names begin with an underscore."
     yield "  The same holds for what they return, such as the result of a query and its pages."
     yield "- All classes in `iotdb_cluster.errors`. Catch `RequestError` for any request that failed."
-    yield "- `DataType` in `iotdb_cluster.types.schema`.\n"
+    yield "- `DataType` in `iotdb_cluster.types.schema`."
+    yield "- `thrift_directory` in `iotdb_cluster.protocol.wire.idl`.\n"
     yield "All other modules and names are internal, and may change in any release."
     yield "[Clients](clients.md#python) has examples."
 

@@ -5,6 +5,7 @@
 
 import shutil
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -31,3 +32,9 @@ def test_a_node_accepts_every_setting_that_a_release_shipped(tmp_path, file):
 @pytest.mark.parametrize("module", ["cli.background_node", "cli.local.background_node"])
 def test_the_modules_that_released_scripts_run_are_still_there(module):
     assert "--add" in output_of(sys.executable, "-m", f"iotdb_cluster.{module}", "--help")
+
+
+@pytest.mark.parametrize("module", ["__main__", "cli.main", "cli.local.client_environment"])
+def test_the_modules_that_installed_units_run_are_still_there(module):
+    spec = find_spec(f"iotdb_cluster.{module}")
+    assert 'if __name__ == "__main__":' in Path(spec.origin).read_text()

@@ -1,0 +1,102 @@
+"""Keeps the module paths of earlier releases working, for `import` and for `python -m`.
+
+Programs and installed scripts use these paths. So does a running node of release 0.6.0, which starts its gateway and
+its PostgreSQL process by name, also after a later release was installed. Our own code uses only the present paths.
+
+Every command imports this module, so it loads nothing slow.
+"""
+
+import sys
+from collections.abc import Mapping, Sequence
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import CodeType, ModuleType
+from typing import Any
+
+_PREFIX = "iotdb_cluster."
+
+MOVED_MODULES: Mapping[str, str] = {
+    "cli.background_node": "cli.local.background_node",
+    "gateway": "apps.gateway",
+    "standard_sql": "apps.standard_sql",
+    "mqtt": "apps.mqtt",
+    "line_protocol": "apps.line_protocol",
+    "import_export": "apps.import_export",
+    "backup": "apps.backup",
+    "pipe": "apps.pipe",
+    "node": "server.node",
+    "services": "server.services",
+    "requests": "server.requests",
+    "query": "server.query",
+    "raft": "cluster.raft",
+    "replication": "cluster.replication",
+    "metagroup": "cluster.metagroup",
+    "datagroup": "cluster.datagroup",
+    "controllers": "cluster.controllers",
+    "transfer": "cluster.transfer",
+    "rpc": "protocol.rpc",
+    "wire": "protocol.wire",
+    "payloads": "protocol.payloads",
+    "network": "protocol.network",
+    "timeseries": "storage.timeseries",
+    "logstore": "storage.logstore",
+    "columns": "storage.columns",
+    "partition": "storage.partition",
+}
+"""Old paths with their new ones. A package takes its modules along, and a new path may have moved again."""
+
+
+def present_name(name: str) -> str:
+    """Return the name that a module has now. That is `name` itself, unless the module has moved."""
+    if not name.startswith(_PREFIX):
+        return name
+    path = name.removeprefix(_PREFIX)
+    start = path
+    while start and start not in MOVED_MODULES:
+        start = start.rpartition(".")[0]
+    if not start:
+        return name
+    return present_name(_PREFIX + MOVED_MODULES[start] + path.removeprefix(start))
+
+
+class _AliasLoader:
+    """Loads an old name as the present module itself, so that its classes and its state exist only once."""
+
+    def __init__(self, present: ModuleSpec) -> None:
+        self._name = present.name
+        self._loader: Any = present.loader
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Python makes an empty module, which `exec_module` replaces."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        sys.modules[module.__name__] = import_module(self._name)
+
+    def get_code(self, name: str) -> CodeType:
+        """`python -m` runs this code."""
+        code: CodeType = self._loader.get_code(self._name)
+        return code
+
+
+class _MovedModuleFinder:
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        new_name = present_name(name)
+        if new_name == name:
+            return None
+        from importlib.util import find_spec
+
+        present = find_spec(new_name)
+        if present is None:
+            return None
+        loader: Any = _AliasLoader(present)
+        is_package = present.submodule_search_locations is not None
+        return ModuleSpec(name, loader, origin=present.origin, is_package=is_package)
+
+
+def serve_old_paths() -> None:
+    """Put the finder before Python's own.
+
+    Python's finder would load a second copy of each module below a moved package. It would also take an old directory,
+    in which an upgrade has left only `__pycache__`, for an empty package.
+    """
+    sys.meta_path.insert(0, _MovedModuleFinder())
