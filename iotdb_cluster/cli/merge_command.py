@@ -11,7 +11,7 @@ from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of
-from iotdb_cluster.cluster.metagroup.time_base import TOLERANCE_MS
+from iotdb_cluster.cluster.metagroup.databases.time_base import TOLERANCE_MS
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.paths import check_database, is_prefix
 from iotdb_cluster.types.patterns import BELOW

@@ -20,8 +20,8 @@ from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, co
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes
 from iotdb_cluster.client.failover import Address, parse_addresses
-from iotdb_cluster.cluster.metagroup.losses import LossCause
-from iotdb_cluster.cluster.metagroup.pipe import PipeOptions
+from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
 from iotdb_cluster.server.node.logging import set_up_logging
 from iotdb_cluster.settings import Settings, is_loopback

@@ -8,7 +8,7 @@ import pytest
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import merge_reports
-from iotdb_cluster.cluster.metagroup.majorities import checked_change
+from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload
 from iotdb_cluster.storage.partition.moves import MoveBook

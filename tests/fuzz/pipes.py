@@ -16,9 +16,9 @@ from unittest.mock import patch
 
 from zlib_ng.zlib_ng import crc32
 
-from iotdb_cluster.cluster.metagroup.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.pipe_steps import read_pipe_step
-from iotdb_cluster.cluster.metagroup.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import read_pipe_step
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.protocol.payloads import pipes as codec

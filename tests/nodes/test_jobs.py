@@ -9,7 +9,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.cluster.metagroup import introductions
+from iotdb_cluster.cluster.metagroup.peers import introductions
 from iotdb_cluster.errors import RequestError, Unsupported
 from iotdb_cluster.types.formats import FORMAT_5
 from iotdb_cluster.types.jobs import JobStatus

@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.types.formats import FORMAT_6
 from tests.sim.cluster.clock_scene import DAY_MS, DAYS, HOUR_MS, YEAR_MS, ClockScene
 from tests.sim.cluster.two_sites import TwoSites

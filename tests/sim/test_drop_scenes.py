@@ -17,7 +17,7 @@ from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.purges import PurgeController
 from iotdb_cluster.cluster.datagroup import entries
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.generations import Dropped, Generations
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, SlotMoving

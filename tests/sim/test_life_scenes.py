@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.replication.peers import AGREE, CLUSTER_TOO_SMALL
 from iotdb_cluster.storage.partition.moves import MoveStep
 from iotdb_cluster.storage.partition.slots import slot_of

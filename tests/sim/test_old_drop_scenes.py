@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.cluster.controllers import purges
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.generations import Generations
+from iotdb_cluster.cluster.metagroup.databases.generations import Generations
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import OutcomeUnknown, Unreachable
 from iotdb_cluster.pending import Pending

@@ -7,9 +7,9 @@ import pytest
 
 from iotdb_cluster.apps.pipe import gaps, sweep
 from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.cluster.metagroup import pipe as stored_pipe
-from iotdb_cluster.cluster.metagroup.losses import LossCause
-from iotdb_cluster.cluster.metagroup.pipe_notes import LeftOutSeries
+from iotdb_cluster.cluster.metagroup.derived import pipe as stored_pipe
+from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
+from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
 from iotdb_cluster.types.formats import FORMAT_6
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import DataType

@@ -8,8 +8,8 @@ import pytest
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.metagroup import continuous_queries
-from iotdb_cluster.cluster.metagroup.losses import LossCause
+from iotdb_cluster.cluster.metagroup.derived import continuous_queries
+from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.errors import StatusCode, Unsupported
 from iotdb_cluster.pending import pause
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries

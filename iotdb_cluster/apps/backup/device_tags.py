@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.schema import TAG

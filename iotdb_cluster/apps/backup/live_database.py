@@ -12,7 +12,7 @@ from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
 from iotdb_cluster.client.row_calls import RowCalls
 from iotdb_cluster.client.statuses import check
 from iotdb_cluster.client.tables.blocks import TableBlock
-from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Positions, block_of
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points

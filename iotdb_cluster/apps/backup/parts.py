@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in
-from iotdb_cluster.cluster.metagroup.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.transfer.pull import pull_file
 from iotdb_cluster.pending import drive

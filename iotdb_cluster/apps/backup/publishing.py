@@ -18,7 +18,7 @@ from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, Publish
 from iotdb_cluster.apps.backup.rows import final_rows, interleaved
 from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.apps.backup.sources import RunningCluster
-from iotdb_cluster.cluster.metagroup.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.logstore.disk import RealDisk

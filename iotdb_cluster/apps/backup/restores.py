@@ -19,10 +19,10 @@ from iotdb_cluster.apps.backup.sources import Calls, state_of
 from iotdb_cluster.cluster.controllers.retention.expiry import expired_until, expiry_in, expiry_of
 from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped
 from iotdb_cluster.cluster.metagroup.backups import AccountsRestored, Origin, RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.cluster.metagroup.continuous_queries import latest_expiry
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import RulesAdded
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.partition.placement import ALL_GROUPS
 from iotdb_cluster.types.backlog import ALL_TIMES

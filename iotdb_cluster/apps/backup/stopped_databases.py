@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from iotdb_cluster.cluster.datagroup.entries import RoutedPlan, decode_entry
-from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent

@@ -12,8 +12,8 @@ from iotdb_cluster.client.failover import Address
 from iotdb_cluster.client.internal_session import InternalSession, Route
 from iotdb_cluster.client.logins import Login
 from iotdb_cluster.client.statuses import check
-from iotdb_cluster.cluster.metagroup.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.pipe_steps import PipeStep
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, RequestError, Unsupported
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, read_all

@@ -18,8 +18,8 @@ from iotdb_cluster.apps.pipe.outbox import Counts, Outbox
 from iotdb_cluster.apps.pipe.pieces import Piece, Pieces, Selection
 from iotdb_cluster.apps.pipe.schema_differences import series_text
 from iotdb_cluster.apps.pipe.schemas import SchemaCopy
-from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, joined_losses
-from iotdb_cluster.cluster.metagroup.pipe import Link
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses
+from iotdb_cluster.cluster.metagroup.derived.pipe import Link
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask

@@ -4,8 +4,8 @@ from collections.abc import Callable, Collection, Sequence
 
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.lease import PipeLease
-from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.pipe_notes import LEFT_OUT_MAX, CentreExpiry, LeftOutSeries
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, CentreExpiry, LeftOutSeries
 from iotdb_cluster.types.backlog import ALL_TIMES, Span, subtracted
 from iotdb_cluster.types.pipes import ExpiredTimes, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME

@@ -1,8 +1,8 @@
 """Decides by the state of both sides whether a sender may go on, and what it must compare again."""
 
 from iotdb_cluster.apps.pipe.client import PipeClient
-from iotdb_cluster.cluster.metagroup.pipe import Pipe, PipeView
-from iotdb_cluster.cluster.metagroup.pipe_steps import Resync
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import Resync
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.pipes import Database, PipeRefused, PipeSchema, Scope
 

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from iotdb_cluster.cluster.metagroup.pipe_notes import LeftOutSeries
+from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.paths import series_path

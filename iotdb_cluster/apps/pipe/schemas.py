@@ -8,7 +8,7 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.conflicts import Conflicts
 from iotdb_cluster.apps.pipe.gaps import Gaps
 from iotdb_cluster.apps.pipe.schema_differences import Measurements, device_differences, left_out_series
-from iotdb_cluster.cluster.metagroup.pipe_notes import LeftOutSeries
+from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LeftOutSeries
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.pipes import PipeSchema
 from iotdb_cluster.types.schema import DataType, Measurement

@@ -1,7 +1,7 @@
 """Chooses the times that a running pipe compares by itself each day."""
 
 from iotdb_cluster.apps.pipe.agenda import Outcome
-from iotdb_cluster.cluster.metagroup.pipe import Pipe, Sweep
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, Sweep
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 

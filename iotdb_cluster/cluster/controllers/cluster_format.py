@@ -3,8 +3,8 @@
 import structlog
 
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.raft.events import Propose
 from iotdb_cluster.cluster.replication.waiting import Proposal, ProposalBatch
 from iotdb_cluster.types.identity import NodeId

@@ -6,7 +6,7 @@ hold rows of a database of the old generation above or below it. Such a leftover
 
 from dataclasses import dataclass
 
-from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.storage.partition.moves import Move

@@ -18,9 +18,9 @@ from iotdb_cluster.cluster.controllers.stopping import StopController
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.readers import Readers
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.databases.placement import SizeReport, placement_payload
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.cluster.metagroup.placement import SizeReport, placement_payload
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import ChangeMembership

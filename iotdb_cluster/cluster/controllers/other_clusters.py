@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError, StartRefused

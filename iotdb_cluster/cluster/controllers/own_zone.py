@@ -1,8 +1,8 @@
 """Keeps the zone of this node in the meta log (docs/internals/life-cycle.md, "Zones")."""
 
 from iotdb_cluster.cluster.controllers.reports import MetaReports
+from iotdb_cluster.cluster.metagroup.membership.zones import NodeZone
 from iotdb_cluster.cluster.metagroup.view import ClusterView
-from iotdb_cluster.cluster.metagroup.zones import NodeZone
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.formats import Feature, supports
 

@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.controllers.drop_leftovers import Leftover, leftovers
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.generations import Dropped, Purged
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Purged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, read_all, text
 from iotdb_cluster.types.paths import is_prefix

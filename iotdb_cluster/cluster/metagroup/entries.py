@@ -5,16 +5,19 @@ from typing import NamedTuple
 
 from iotdb_cluster.cluster.metagroup.accounts import AccountChange
 from iotdb_cluster.cluster.metagroup.backups import BackupStep, decode_step
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import ContinuousQueryStep, read_continuous_query_step
-from iotdb_cluster.cluster.metagroup.generations import Purged
+from iotdb_cluster.cluster.metagroup.databases.generations import Purged
+from iotdb_cluster.cluster.metagroup.databases.placement import PlacementStep, read_placement_step
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, read_path_keys
+from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownFound
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+    ContinuousQueryStep,
+    read_continuous_query_step,
+)
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep, read_pipe_step
 from iotdb_cluster.cluster.metagroup.jobs import JobStep, read_job_step
-from iotdb_cluster.cluster.metagroup.pipe_steps import PipeStep, read_pipe_step
-from iotdb_cluster.cluster.metagroup.placement import PlacementStep, read_placement_step
-from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys, read_path_keys
-from iotdb_cluster.cluster.metagroup.time_base import TimeBase
-from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownFound
-from iotdb_cluster.cluster.metagroup.zones import NodeAddition, NodeZone
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.generations import named_generations
 from iotdb_cluster.protocol.payloads.moves import Intent, Progress, read_meta_step

@@ -7,13 +7,13 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.metagroup.bootstrap import nodes_named_by
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import ContinuousQueryStep
+from iotdb_cluster.cluster.metagroup.databases.time_base import KnownBase
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ContinuousQueryStep
 from iotdb_cluster.cluster.metagroup.entries import DatabasePlan, decode_change, format_needed
-from iotdb_cluster.cluster.metagroup.majorities import checked_change
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import nodes_named_by
+from iotdb_cluster.cluster.metagroup.membership.majorities import checked_change
 from iotdb_cluster.cluster.metagroup.snapshot import MetaImage, decode_image, encode_image
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.time_base import KnownBase
 from iotdb_cluster.cluster.raft import effects as fx
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import Compact, Event, SnapshotInstalled, SnapshotSent

@@ -8,19 +8,19 @@ from typing import TypeVar
 
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.cluster.metagroup.backups import Backups
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap, read_precision
-from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import RulesAdded, read_continuous_query_step
-from iotdb_cluster.cluster.metagroup.generations import Generations
+from iotdb_cluster.cluster.metagroup.databases.generations import Generations
+from iotdb_cluster.cluster.metagroup.databases.placement import encode_placement, read_placement
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownDatabases
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded, read_continuous_query_step
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.jobs import Jobs
-from iotdb_cluster.cluster.metagroup.pipes import Pipes
-from iotdb_cluster.cluster.metagroup.placement import encode_placement, read_placement
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap, read_precision
+from iotdb_cluster.cluster.metagroup.membership.zones import Zones
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
-from iotdb_cluster.cluster.metagroup.time_base import TimeBase
-from iotdb_cluster.cluster.metagroup.ttls import Ttls
-from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownDatabases
-from iotdb_cluster.cluster.metagroup.zones import Zones
 from iotdb_cluster.errors import MalformedInput, UnknownVersion
 from iotdb_cluster.protocol.payloads.moves import encode_book, encode_slots, read_book, read_slots
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, read_all, text

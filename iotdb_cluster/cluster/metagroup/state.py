@@ -20,9 +20,18 @@ from iotdb_cluster.cluster.metagroup.backups import (
     RestoreDone,
     RestoreUnfinished,
 )
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
-from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries, PlanOutdated
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations, Purged
+from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, SizeReport, Spread, after_spread
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
+from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.databases.unknown_databases import (
+    UnknownDatabases,
+    UnknownFound,
+    unknown_database_text,
+)
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries, PlanOutdated
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
     ContinuousQueryDropped,
@@ -33,6 +42,8 @@ from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
     PointsChanged,
     RulesAdded,
 )
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted, PipeOpened, PipeStep, feature_of_step
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.cluster.metagroup.entries import (
     DatabasePlan,
     FormatChange,
@@ -47,17 +58,10 @@ from iotdb_cluster.cluster.metagroup.entries import (
     SlotStep,
     decode_change,
 )
-from iotdb_cluster.cluster.metagroup.generations import Dropped, Generations, Purged
 from iotdb_cluster.cluster.metagroup.jobs import JobDropped, JobReported, Jobs, JobStep
-from iotdb_cluster.cluster.metagroup.moves import after_intent, after_progress
-from iotdb_cluster.cluster.metagroup.pipe_steps import PipeAccepted, PipeOpened, PipeStep, feature_of_step
-from iotdb_cluster.cluster.metagroup.pipes import Pipes
-from iotdb_cluster.cluster.metagroup.placement import PlacementPlan, SizeReport, Spread, after_spread
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
-from iotdb_cluster.cluster.metagroup.time_base import TimeBase
-from iotdb_cluster.cluster.metagroup.ttls import Ttls
-from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownDatabases, UnknownFound, unknown_database_text
-from iotdb_cluster.cluster.metagroup.zones import NodeAddition, NodeZone, Zones
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.membership.moves import after_intent, after_progress
+from iotdb_cluster.cluster.metagroup.membership.zones import NodeAddition, NodeZone, Zones
 from iotdb_cluster.errors import (
     ChangeRunning,
     MalformedInput,

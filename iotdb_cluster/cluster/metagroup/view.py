@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 
 from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.cluster.metagroup.databases.time_base import KnownBase
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.time_base import KnownBase
 from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, PathExists, SlotMoving
 from iotdb_cluster.pending import ChangeSignal, pause
 from iotdb_cluster.storage.partition.slots import slot_of

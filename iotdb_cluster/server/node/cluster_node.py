@@ -43,9 +43,9 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import NodeHooks
 from iotdb_cluster.cluster.datagroup.readers import Readers
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.events import ContextChanged

@@ -9,7 +9,7 @@ from typing import Any
 
 import structlog
 
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.errors import NotAuthenticated, RemoteError, RequestError, Unreachable
 from iotdb_cluster.metrics import Durations
 from iotdb_cluster.protocol.network.host_names import host_name

@@ -17,8 +17,8 @@ from iotdb_cluster.cluster.controllers.reachability import Reachability
 from iotdb_cluster.cluster.controllers.retention.pipe_reports import pipe_reports
 from iotdb_cluster.cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

@@ -6,12 +6,12 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, encode_step
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import RulesAdded
-from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.placement import SPREAD_MAX_COUNT, Spread, placement_payload
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys, encode_path_keys
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
-from iotdb_cluster.cluster.metagroup.placement import SPREAD_MAX_COUNT, Spread, placement_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys, encode_path_keys
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient

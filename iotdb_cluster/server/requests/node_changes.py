@@ -6,11 +6,11 @@ change is in the log, it does not depend on this node.
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.reachability import Reachability
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
-from iotdb_cluster.cluster.metagroup.zones import arrival_of
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.cluster.replication.peers import (

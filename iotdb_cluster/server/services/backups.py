@@ -18,7 +18,11 @@ from iotdb_cluster.cluster.metagroup.backups import (
     decode_step,
     encode_step,
 )
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import RULES_ADDED, RulesAdded, read_continuous_query_step
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+    RULES_ADDED,
+    RulesAdded,
+    read_continuous_query_step,
+)
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan, plan_of
 from iotdb_cluster.cluster.metagroup.snapshot import encode_state
 from iotdb_cluster.cluster.replication.waiting import NotLeader

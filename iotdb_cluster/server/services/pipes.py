@@ -1,7 +1,7 @@
 """The calls of the client port for the sender of a pipe (extension, since format 6)."""
 
-from iotdb_cluster.cluster.metagroup.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.pipe_steps import (
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
     PipeAccepted,
     PipeAdvanced,
     PipeLinked,

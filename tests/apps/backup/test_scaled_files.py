@@ -29,7 +29,7 @@ def backup(server, tmp_path):
 
 
 def test_a_cluster_of_format_4_gets_the_values_and_writes_its_own_files(backup, tmp_path, monkeypatch):
-    monkeypatch.setattr("iotdb_cluster.cluster.metagroup.introductions.NEWEST_FORMAT", FORMAT_4)
+    monkeypatch.setattr("iotdb_cluster.cluster.metagroup.peers.introductions.NEWEST_FORMAT", FORMAT_4)
     with one_node(tmp_path / "old") as node:
         old = Server(node.client_address, node)
         old.run("restore", tmp_path / "backup")

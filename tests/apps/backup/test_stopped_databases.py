@@ -6,9 +6,9 @@ import pytest
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, content_in
 from iotdb_cluster.apps.backup.stopped_databases import with_databases_of_groups
-from iotdb_cluster.cluster.metagroup.generations import Dropped, Generations
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations
+from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.ttls import Ttls
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, Manifest
 from iotdb_cluster.types.entries import Entry, EntryKind

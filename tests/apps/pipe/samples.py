@@ -2,11 +2,11 @@
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup import pipe_steps as steps
-from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.pipe import IncomingPipe, Link, Pipe, PipeOptions, PipeView, Sweep
-from iotdb_cluster.cluster.metagroup.pipe_notes import CentreExpiry, LeftOutSeries, PipeNotes, Protection
-from iotdb_cluster.cluster.metagroup.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.derived import pipe_steps as steps
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Link, Pipe, PipeOptions, PipeView, Sweep
+from iotdb_cluster.cluster.metagroup.derived.pipe_notes import CentreExpiry, LeftOutSeries, PipeNotes, Protection
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column

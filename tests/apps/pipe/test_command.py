@@ -15,8 +15,8 @@ from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.standard_sql.engine import Engine, parse
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.internal_session import InternalSession
-from iotdb_cluster.cluster.metagroup import introductions
-from iotdb_cluster.cluster.metagroup.pipe import PipeOptions
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+from iotdb_cluster.cluster.metagroup.peers import introductions
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.types.formats import FORMAT_5
 from tests.apps.gateway.rig import gateway, metrics

@@ -4,12 +4,12 @@ from itertools import product
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.continuous_queries import PlanOutdated
-from iotdb_cluster.cluster.metagroup.continuous_query import GuardedExpiry
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import ExpiryAllowed, PointsChanged
-from iotdb_cluster.cluster.metagroup.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.pipe_steps import PipeAccepted
-from iotdb_cluster.cluster.metagroup.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import PlanOutdated
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import GuardedExpiry
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ExpiryAllowed, PointsChanged
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
 from iotdb_cluster.errors import DiskNearlyFull, OutOfTtl
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
 from iotdb_cluster.types.backlog import Backlog, Span, within

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import read_pipe_step
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
-from iotdb_cluster.cluster.metagroup.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.pipe_steps import read_pipe_step
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads import packed_rows

@@ -1,6 +1,6 @@
 """A meta log that a test writes entry by entry."""
 
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.protocol.payloads.reader import text
 from iotdb_cluster.protocol.payloads.roster import (

@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import encode_path_keys
 from iotdb_cluster.cluster.metagroup.entries import decode_change
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.tag_keys import encode_path_keys
 from iotdb_cluster.errors import MalformedInput, StatusCode, UnreadableEntry
 from iotdb_cluster.protocol.payloads.moves import MetaStep, intend_payload, progress_payload
 from iotdb_cluster.protocol.payloads.plans import encode_plan

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any
 
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import Node, NodeId, Start
 from tests.nodes.clocks import HandClock

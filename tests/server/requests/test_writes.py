@@ -12,7 +12,7 @@ import pytest
 
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.cluster.controllers.retention.expiry import expired_until
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.group_client import GroupClient

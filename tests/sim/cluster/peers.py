@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.errors import NotAuthenticated, Unreachable
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.handshake import Greeting

@@ -17,7 +17,7 @@ from iotdb_cluster.client import logins
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.failover import Failover
-from iotdb_cluster.cluster.metagroup.pipe import PipeOptions
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.cluster.clients import CLIENT_PORT

@@ -9,7 +9,7 @@ from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
 from iotdb_cluster.apps.backup.rescue.footers import describe_file
 from iotdb_cluster.apps.backup.rescue.logged_writes import written_times
 from iotdb_cluster.cluster.controllers.startup.group_maker import store_directory, stored_image
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile

@@ -14,8 +14,8 @@ from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.reachability import Reachability
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, placement_payload
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
-from iotdb_cluster.cluster.metagroup.placement import PlacementPlan, placement_payload
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.waiting import Proposal

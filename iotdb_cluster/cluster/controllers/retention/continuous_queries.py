@@ -18,8 +18,12 @@ from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRoun
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows, statement_of
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import ContinuousQueryAdvanced, PointsChanged, RunNotes
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
+    ContinuousQueryAdvanced,
+    PointsChanged,
+    RunNotes,
+)
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

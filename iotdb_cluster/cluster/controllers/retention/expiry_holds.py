@@ -4,10 +4,10 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, WaitPause
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import ANY_ROUND, ExpiryAllowed, PipeWait, SeenQuery
-from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
-from iotdb_cluster.cluster.metagroup.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery, GuardedExpiry, WaitPause
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ANY_ROUND, ExpiryAllowed, PipeWait, SeenQuery
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix, nodes_of

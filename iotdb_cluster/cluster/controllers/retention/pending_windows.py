@@ -2,8 +2,8 @@
 
 from functools import lru_cache
 
-from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import CURRENT

@@ -2,8 +2,8 @@
 
 from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
-from iotdb_cluster.cluster.metagroup.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.pipe_loss_texts import loss_text, reason_of_loss
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
+from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import loss_text, reason_of_loss
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.report import PipeReport
 

@@ -3,8 +3,8 @@
 from datetime import UTC
 
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.datetimes import time_text

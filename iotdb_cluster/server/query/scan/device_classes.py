@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.server.query.scan.device_kinds import local_schema_stamp
 from iotdb_cluster.server.query.scan.device_matches import DeviceMatches, find_matches
 from iotdb_cluster.server.query.scan.devices import ReadGrants

@@ -6,7 +6,7 @@ from hashlib import blake2b
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.errors import NotReady
 from iotdb_cluster.pending import gather
 from iotdb_cluster.server.query.scan.devices import Readable, ReadGrants

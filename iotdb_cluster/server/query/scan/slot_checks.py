@@ -9,8 +9,8 @@ from functools import partial
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.databases.unknown_databases import unknown_database_text
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.unknown_databases import unknown_database_text
 from iotdb_cluster.errors import RequestError, SlotMoving
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of

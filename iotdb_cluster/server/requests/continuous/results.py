@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.continuous_query import EVERY_DEVICE, ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.storage.columns.frames import Mask, Points

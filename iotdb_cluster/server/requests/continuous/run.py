@@ -7,7 +7,7 @@ import structlog
 
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import RunResult
 from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.errors import TypeChanged
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import PathIllegal, RequestError
 from iotdb_cluster.server.query.functions.options import ExpressionRefused

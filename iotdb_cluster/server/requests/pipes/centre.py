@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.pipe import PipeView
-from iotdb_cluster.cluster.metagroup.pipe_steps import PipeAccepted
+from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ChangeRunning, PathNotFound
 from iotdb_cluster.protocol.payloads.plans import encode_plan

@@ -4,10 +4,10 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import PointsChanged
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import PointsChanged
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeOptions, PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, SourceDamaged
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
-from iotdb_cluster.cluster.metagroup.pipe import Pipe, PipeOptions, PipeView
-from iotdb_cluster.cluster.metagroup.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, SourceDamaged
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.pending import gather

@@ -2,8 +2,8 @@
 
 from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.cluster.controllers.guarded_time import base_at
+from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.member import plan_of
-from iotdb_cluster.cluster.metagroup.time_base import TimeBase
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext

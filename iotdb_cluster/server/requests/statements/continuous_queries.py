@@ -8,8 +8,8 @@ from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryAdded,
     ContinuousQueryDropped,
     ContinuousQueryStep,

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.cluster.controllers.retention.pending_windows import first_needed, statement_of
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.formats import Feature, supports

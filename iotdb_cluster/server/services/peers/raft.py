@@ -12,9 +12,9 @@ from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.controllers.reachability import Reachability
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.planning import check_target
-from iotdb_cluster.cluster.metagroup.clones import confirm_caller
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
+from iotdb_cluster.cluster.metagroup.peers.clones import confirm_caller
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.raft.messages import HeartbeatAnswer, Verdict
 from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.cluster.replication.waiting import NotLeader

@@ -14,7 +14,7 @@ import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
-from iotdb_cluster.cluster.metagroup.tag_keys import PathKeys
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
 from iotdb_cluster.errors import MalformedInput, RequestError, RowsNotWritten, StatusCode
 from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
 from iotdb_cluster.protocol.rpc.dispatch import PartsRefused

@@ -13,7 +13,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.raft import effects as fx
 from iotdb_cluster.cluster.raft.events import Compact
 from iotdb_cluster.cluster.replication.group_client import GroupClient

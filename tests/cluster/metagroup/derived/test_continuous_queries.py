@@ -5,10 +5,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.metagroup import continuous_query
-from iotdb_cluster.cluster.metagroup.continuous_queries import ContinuousQueries
-from iotdb_cluster.cluster.metagroup.continuous_query import ContinuousQuery, GuardedExpiry, Reach, Reopened, WaitPause
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
+from iotdb_cluster.cluster.metagroup.derived import continuous_query
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
+    ContinuousQuery,
+    GuardedExpiry,
+    Reach,
+    Reopened,
+    WaitPause,
+)
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ANY_ROUND,
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
@@ -22,10 +29,9 @@ from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
     SeenQuery,
     read_continuous_query_step,
 )
-from iotdb_cluster.cluster.metagroup.losses import LOSSES_MAX, Loss, LossCause
+from iotdb_cluster.cluster.metagroup.derived.losses import LOSSES_MAX, Loss, LossCause
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.ttls import Ttls
 from iotdb_cluster.errors import ChangeRunning
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges

@@ -4,13 +4,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import assert_never
 
-from iotdb_cluster.cluster.metagroup.continuous_queries import PlanOutdated
-from iotdb_cluster.cluster.metagroup.continuous_query import PathTimes
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import ExpiryAllowed, PipeWait, PointsChanged
-from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, joined_losses, read_losses
-from iotdb_cluster.cluster.metagroup.pipe import LEASE_MS, IncomingPipe, Pipe
-from iotdb_cluster.cluster.metagroup.pipe_notes import PipeNotes
-from iotdb_cluster.cluster.metagroup.pipe_steps import (
+from iotdb_cluster.cluster.metagroup.derived.continuous_queries import PlanOutdated
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import PathTimes
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ExpiryAllowed, PipeWait, PointsChanged
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, joined_losses, read_losses
+from iotdb_cluster.cluster.metagroup.derived.pipe import LEASE_MS, IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.derived.pipe_notes import PipeNotes
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import (
     NO_RECORD,
     PipeAccepted,
     PipeAdvanced,

@@ -6,7 +6,7 @@ from hashlib import blake2b
 from itertools import groupby
 from typing import assert_never
 
-from iotdb_cluster.cluster.metagroup.continuous_query import (
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     ContinuousQuery,
     GuardedExpiry,
     PathTimes,
@@ -14,7 +14,7 @@ from iotdb_cluster.cluster.metagroup.continuous_query import (
     Upkeep,
     WaitPause,
 )
-from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ANY_ROUND,
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
@@ -25,7 +25,7 @@ from iotdb_cluster.cluster.metagroup.continuous_query_steps import (
     PointsChanged,
     RulesAdded,
 )
-from iotdb_cluster.cluster.metagroup.losses import Loss, joined_losses, read_losses
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, joined_losses, read_losses
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.metagroup.time_base import DAY_MS, JUMPS_MAX_COUNT, Jump, TimeBase
+from iotdb_cluster.cluster.metagroup.databases.time_base import DAY_MS, JUMPS_MAX_COUNT, Jump, TimeBase
 from iotdb_cluster.errors import ChangeRunning, MalformedInput
 from iotdb_cluster.protocol.payloads.reader import read_all
 

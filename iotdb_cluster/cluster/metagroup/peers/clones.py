@@ -4,7 +4,7 @@ A clone has the identifier, the secret and the certificate of its original. Only
 original is the process that responds at the registered address. `tests/models/starts.py` searches the rule.
 """
 
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import NotAuthenticated, RequestError
 from iotdb_cluster.types.identity import address_text

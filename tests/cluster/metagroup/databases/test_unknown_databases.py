@@ -1,10 +1,10 @@
 """Databases that only a data group knows, in the state of the meta group."""
 
-from iotdb_cluster.cluster.metagroup.generations import Dropped
-from iotdb_cluster.cluster.metagroup.unknown_databases import UnknownFound
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.unknown_databases import UnknownFound
 from iotdb_cluster.errors import StatusCode
 from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
-from tests.cluster.metagroup.test_generations import Log
+from tests.cluster.metagroup.databases.test_generations import Log
 
 LOST = Dropped("root.a.b", 12)
 

@@ -6,7 +6,7 @@ They appear only if nodes go back to old copies (docs/internals/generations.md, 
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.generations import Dropped
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation

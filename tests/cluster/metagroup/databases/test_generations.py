@@ -3,13 +3,13 @@
 import pytest
 
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, RestoreDone, encode_step
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
+from iotdb_cluster.cluster.metagroup.databases.generations import Dropped, Generations, Purged
+from iotdb_cluster.cluster.metagroup.databases.placement import Spread, placement_payload
+from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.cluster.metagroup.entries import FormatChange
-from iotdb_cluster.cluster.metagroup.generations import Dropped, Generations, Purged
-from iotdb_cluster.cluster.metagroup.placement import Spread, placement_payload
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.cluster.metagroup.tag_keys import TagKeys
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.entries import Entry, EntryKind, Payload

@@ -7,14 +7,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.cluster.metagroup.bootstrap import Bootstrap
-from iotdb_cluster.cluster.metagroup.placement import (
+from iotdb_cluster.cluster.metagroup.databases.placement import (
     PlacementPlan,
     SizeReport,
     Spread,
     placement_payload,
     read_placement_step,
 )
+from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput, UnreadableEntry

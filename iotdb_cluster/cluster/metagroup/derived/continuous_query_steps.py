@@ -4,14 +4,14 @@ from collections.abc import Callable
 from enum import IntEnum
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.continuous_query import (
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     ContinuousQuery,
     GuardedExpiry,
     PathTimes,
     Reopened,
     WaitPause,
 )
-from iotdb_cluster.cluster.metagroup.losses import Loss, read_losses
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.introductions import Introductions
+from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import Identity, LocalAddress
 from iotdb_cluster.types.identity import Node, NodeId, Start

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.metagroup.majorities import MajorityMissing, checked_change
+from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_change
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas_payload
 from iotdb_cluster.storage.partition.moves import MoveBook

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from iotdb_cluster.clock import Clock
-from iotdb_cluster.cluster.metagroup.refusals import Refusals
+from iotdb_cluster.cluster.metagroup.peers.refusals import Refusals
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.identity import REJOIN_AFTER_REMOVAL, Identity

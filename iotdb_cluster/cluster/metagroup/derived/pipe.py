@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.metagroup.losses import Loss, LossCause, read_losses
-from iotdb_cluster.cluster.metagroup.pipe_notes import LEFT_OUT_MAX, PipeNotes, Protection
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause, read_losses
+from iotdb_cluster.cluster.metagroup.derived.pipe_notes import LEFT_OUT_MAX, PipeNotes, Protection
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, encode_spans, read_backlog, read_spans
 from iotdb_cluster.protocol.payloads.pipes import encode_database, read_database

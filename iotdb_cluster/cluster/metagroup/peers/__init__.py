@@ -1,0 +1,1 @@
+"""Decides which peers this node accepts, and remembers those that it has refused."""
