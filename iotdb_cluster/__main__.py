@@ -17,10 +17,10 @@ import structlog
 
 from iotdb_cluster.errors import AddressMissing, ClusterError, Corruption, StartRefused
 from iotdb_cluster.protocol.network.local_node import known_members
-from iotdb_cluster.server.node.config import PID_FILE, check_address, load, sql_port_notice
-from iotdb_cluster.server.node.logging import set_up_logging
-from iotdb_cluster.server.node.memory_defaults import lowered_defaults
-from iotdb_cluster.server.node.missing_address import remedy_for_missing_address
+from iotdb_cluster.server.node.configuration.config import PID_FILE, check_address, load, sql_port_notice
+from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defaults
+from iotdb_cluster.server.node.host.logging import set_up_logging
+from iotdb_cluster.server.node.host.missing_address import remedy_for_missing_address
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.machine_memory import read_memory
@@ -124,7 +124,7 @@ def start(
     # A crash, such as from a bad sector under a mapped file, ends the process at once. This prints the stack first.
     faulthandler.enable()
     set_up_logging(configuration.settings)
-    from iotdb_cluster.server.node.gateway import GatewaySupervisor
+    from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
     from iotdb_cluster.server.node.process import run_node
 
     log = structlog.get_logger()

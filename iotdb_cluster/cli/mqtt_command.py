@@ -160,7 +160,7 @@ def _subscribe(
     from iotdb_cluster.apps.mqtt.subscriber import Subscriber
     from iotdb_cluster.cli.target import client_nodes
     from iotdb_cluster.client.jobs import JobReporter
-    from iotdb_cluster.server.node.logging import set_up_logging
+    from iotdb_cluster.server.node.host.logging import set_up_logging
     from iotdb_cluster.settings import Settings
 
     set_up_logging(Settings(log_file=""))

@@ -21,7 +21,7 @@ from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
 from iotdb_cluster.cli.target import CONF_DIRECTORIES
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.server.node.config import files_in, load
+from iotdb_cluster.server.node.configuration.config import files_in, load
 from iotdb_cluster.settings import host_fault, new_secret
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 from iotdb_cluster.tls import VALID_DAYS

@@ -23,7 +23,7 @@ from iotdb_cluster.client.failover import Address, parse_addresses
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError
-from iotdb_cluster.server.node.logging import set_up_logging
+from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.settings import Settings, is_loopback
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.times import duration_of

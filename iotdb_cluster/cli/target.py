@@ -29,7 +29,7 @@ from iotdb_cluster.errors import (
     Unreachable,
 )
 from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.server.node.config import files_in, load
+from iotdb_cluster.server.node.configuration.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
 

@@ -13,8 +13,8 @@ from iotdb_cluster.cli.main import app
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.server.node.certificates import node_certificates
-from iotdb_cluster.server.node.config import load
-from iotdb_cluster.server.node.config_text import as_yaml, with_settings
+from iotdb_cluster.server.node.configuration.config import load
+from iotdb_cluster.server.node.configuration.config_text import as_yaml, with_settings
 from iotdb_cluster.settings import Settings
 from tests.nodes.rig import ALONE, new_nodes, running
 from tests.project.collector import Collector

@@ -17,7 +17,7 @@ from iotdb_cluster.cli.local.installation import ROOT_VARIABLE
 from iotdb_cluster.cli.local.systemd_units import PACKAGE_PYTHON, UNITS, unit_text, write_units
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.configuration.config import load
 
 CONF = Path("machine/etc/iotdb-cluster")
 SERVICES = [name for name in UNITS if name.endswith(".service")]

@@ -8,7 +8,7 @@ import yaml
 
 from iotdb_cluster.cli.local.cluster import LocalCluster, why_not_ready
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.types.identity import Node, NodeId
 from iotdb_cluster.types.report import GroupReport, Report
 

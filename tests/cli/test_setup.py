@@ -12,7 +12,7 @@ from iotdb_cluster.apps.gateway.__main__ import app as gateway
 from iotdb_cluster.cli.main import app
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import ClusterError
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE
 from tests.project.generated import commands
 

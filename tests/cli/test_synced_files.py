@@ -14,7 +14,7 @@ from iotdb_cluster.cli.local.background_node import BackgroundNode
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.single_node import conf_to_start
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.server.node.logging import _file_handler
+from iotdb_cluster.server.node.host.logging import _file_handler
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from tests.nodes.rig import one_node

@@ -14,8 +14,8 @@ from pathlib import Path
 from iotdb_cluster import Session
 from iotdb_cluster.cli.local.authority import Authority
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
-from iotdb_cluster.server.node.config import YAML_NAME, load
-from iotdb_cluster.server.node.config_text import with_settings
+from iotdb_cluster.server.node.configuration.config import YAML_NAME, load
+from iotdb_cluster.server.node.configuration.config_text import with_settings
 from tests.ports import own_network
 from tests.process.conftest import wait_for
 from tests.project.pages import PROJECT, Reader

@@ -13,7 +13,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.cli.local.single_node import DIRECTORY, SETTINGS
 from iotdb_cluster.cli.local.stop_node import has_exited, running_pid, stop_node
-from iotdb_cluster.server.node.config_text import as_yaml
+from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from tests.process.clusters import GROUPS, Watcher, Writer, has_settled
 
 PROJECT = Path(__file__).resolve().parents[2]

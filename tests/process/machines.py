@@ -18,8 +18,8 @@ from pathlib import Path
 from iotdb_cluster import Session
 from iotdb_cluster.cli.local.stop_node import has_exited, running_pid
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.server.node.config import YAML_NAME
-from iotdb_cluster.server.node.config_text import with_settings
+from iotdb_cluster.server.node.configuration.config import YAML_NAME
+from iotdb_cluster.server.node.configuration.config_text import with_settings
 from tests.process.conftest import COMMAND, PROJECT, wait_for
 from tests.process.name_servers import NameServer
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from iotdb_cluster.cli.local.cluster import choose_ports
-from iotdb_cluster.server.node.config_text import as_yaml
+from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from tests.ports import own_network
 from tests.process.conftest import COMMAND, home_with_free_ports
 from tests.project.pages import NODE, PROJECT, Reader, examples_of

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from iotdb_cluster.cli.local.client_environment import client_variables
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.configuration.config import load
 from tests.process.conftest import wait_for
 from tests.process.machines import PASSWORD, Machine, collecting, play, shell, start_all, wait_until_serving
 

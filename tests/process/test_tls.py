@@ -14,7 +14,7 @@ from iotdb_cluster.cli.local.authority import Authority
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.server.node.certificates import node_certificates
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.configuration.config import load
 from tests.certificates import as_settings, days_left, issued
 from tests.process.clusters import all_written, check_on_every_member, log_of
 from tests.process.conftest import COMMAND, wait_for

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from iotdb_cluster.cli.local.client_environment import client_variables
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.types.sizes import MIB
 from tests.process.conftest import PROJECT, wait_for
 from tests.process.machines import Machine, collecting, play, start_all

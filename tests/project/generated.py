@@ -18,7 +18,7 @@ from iotdb_cluster.cli.plain_help import argument_name
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.__main__ import app as demo
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.server.node.config_text import UNITS, as_yaml
+from iotdb_cluster.server.node.configuration.config_text import UNITS, as_yaml
 from iotdb_cluster.server.services.current.status import CODES
 from iotdb_cluster.settings import Section, Settings
 from tests.apps.backup.conftest import Server

@@ -11,7 +11,7 @@ from iotdb_cluster.__main__ import main
 from iotdb_cluster.cluster.controllers.startup.group_maker import raft_settings
 from iotdb_cluster.cluster.raft.settings import RaftSettings
 from iotdb_cluster.errors import Fault, StartRefused
-from iotdb_cluster.server.node.config import check_address, load
+from iotdb_cluster.server.node.configuration.config import check_address, load
 from iotdb_cluster.settings import SeedNode, Settings, parse_seed_nodes
 
 PROJECT = Path(__file__).resolve().parents[2]

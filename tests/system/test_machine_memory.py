@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.server.node.memory_defaults import lowered_defaults
+from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defaults
 from iotdb_cluster.system.machine_memory import PLENTY, Memory, read_memory
 from iotdb_cluster.types.sizes import MIB
 

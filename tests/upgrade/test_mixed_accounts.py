@@ -4,7 +4,7 @@ import pytest
 
 from iotdb_cluster import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.server.node.config import HASH_ROUNDS_VARIABLE
+from iotdb_cluster.server.node.configuration.config import HASH_ROUNDS_VARIABLE
 from iotdb_cluster.types.formats import NEWEST_FORMAT, Feature
 from tests.process.conftest import wait_for
 from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled

@@ -19,7 +19,7 @@ from iotdb_cluster.apps.standard_sql.confinement import (
     pin,
 )
 from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
-from iotdb_cluster.server.node.logging import set_up_logging
+from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE

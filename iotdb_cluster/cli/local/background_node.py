@@ -25,7 +25,7 @@ from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeE
 from iotdb_cluster.protocol.network.dialer import redirect
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
 from iotdb_cluster.protocol.network.local_node import known_members, members_text, own_redirects
-from iotdb_cluster.server.node.config import load, sql_port_notice
+from iotdb_cluster.server.node.configuration.config import load, sql_port_notice
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore

@@ -11,7 +11,7 @@ from pathlib import Path
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.protocol.network.local_node import redirect_variables
-from iotdb_cluster.server.node.config import client_addresses, files_in, load
+from iotdb_cluster.server.node.configuration.config import client_addresses, files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import write_file
 

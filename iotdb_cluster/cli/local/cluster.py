@@ -27,8 +27,8 @@ from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
 from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
 from iotdb_cluster.protocol.rpc.listener import is_outgoing
-from iotdb_cluster.server.node import gateway
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.children import gateway
+from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.identity import IdentityStore

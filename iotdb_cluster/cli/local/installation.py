@@ -15,7 +15,7 @@ from iotdb_cluster.cli.local.systemd_units import (
 )
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
-from iotdb_cluster.server.node.config import files_in, load
+from iotdb_cluster.server.node.configuration.config import files_in, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import make_directories, sync_directory, write_file
 

@@ -26,8 +26,8 @@ from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
 from iotdb_cluster.protocol.network.local_node import known_members
-from iotdb_cluster.server.node.config import Configuration, load
-from iotdb_cluster.server.node.config_text import with_settings
+from iotdb_cluster.server.node.configuration.config import Configuration, load
+from iotdb_cluster.server.node.configuration.config_text import with_settings
 from iotdb_cluster.settings import SeedNode, Settings, host_fault, is_loopback, new_secret, seed_nodes_text
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE

@@ -11,8 +11,8 @@ from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.server.node.config import YAML_NAME, files_in
-from iotdb_cluster.server.node.config_text import as_yaml
+from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
+from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_text
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.identity import address_text, is_host_name

@@ -13,7 +13,7 @@ from iotdb_cluster.client.admin.status import ClusterStatus, examine_cluster
 from iotdb_cluster.client.cluster_secrets import remember_configuration
 from iotdb_cluster.client.failover import Address
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.server.node.config import load
+from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.types.identity import address_text
 

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from iotdb_cluster.server.node.config import YAML_NAME, files_in
-from iotdb_cluster.server.node.config_text import as_yaml
+from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
+from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.system.new_files import write_file
 
 CONFIGURED = Path("conf")

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.server.node.config import PID_FILE, load
+from iotdb_cluster.server.node.configuration.config import PID_FILE, load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 
 STOP_TIMEOUT_S = 60.0

@@ -58,8 +58,8 @@ from iotdb_cluster.errors import Corruption, DirectoryUnfit, DiskNearlyFull, Out
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.transport import Transport
-from iotdb_cluster.server.node.move_progress import MoveProgress, MoveTargets
-from iotdb_cluster.server.node.reporting import node_report
+from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
+from iotdb_cluster.server.node.reports.reporting import node_report
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun

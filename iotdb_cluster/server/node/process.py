@@ -28,18 +28,18 @@ from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.node.ballast_keeper import BallastKeeper
 from iotdb_cluster.server.node.certificates import expiry_meter, node_certificates
+from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
+from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
+from iotdb_cluster.server.node.children.sql_port import SqlPortSupervisor
 from iotdb_cluster.server.node.cluster_node import ClusterNode
-from iotdb_cluster.server.node.config import password_cost
-from iotdb_cluster.server.node.gateway import GatewaySupervisor
-from iotdb_cluster.server.node.interpreter import warn_without_lock
+from iotdb_cluster.server.node.configuration.config import password_cost
+from iotdb_cluster.server.node.host.interpreter import warn_without_lock
+from iotdb_cluster.server.node.host.memory import keep_freed_memory, return_freed_memory
+from iotdb_cluster.server.node.host.systemd import notify, send_watchdog_messages
 from iotdb_cluster.server.node.members_file import keep_members_file
-from iotdb_cluster.server.node.memory import keep_freed_memory, return_freed_memory
-from iotdb_cluster.server.node.peer_connection import Connector
-from iotdb_cluster.server.node.sql_link import SqlProcessLink
-from iotdb_cluster.server.node.sql_port import SqlPortSupervisor
-from iotdb_cluster.server.node.systemd import notify, send_watchdog_messages
+from iotdb_cluster.server.node.peers.peer_connection import Connector
+from iotdb_cluster.server.node.peers.transport import PeerTransport
 from iotdb_cluster.server.node.threads import Background, Shutdown, Turns
-from iotdb_cluster.server.node.transport import PeerTransport
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.statements.running_queries import port_queries
 from iotdb_cluster.server.services.backups import BackupService

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from iotdb_cluster.apps.mqtt import broker, subscriber
 from iotdb_cluster.apps.mqtt.topics import covers
 from iotdb_cluster.cli.main import app
-from iotdb_cluster.server.node import logging
+from iotdb_cluster.server.node.host import logging
 from tests.apps.mqtt.messages import NOW, THEN, message, notices, printed
 from tests.apps.mqtt.plant import NOW_MS, Plant
 from tests.project.pages import PROJECT

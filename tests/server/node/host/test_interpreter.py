@@ -5,7 +5,7 @@ import sys
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.server.node import interpreter
+from iotdb_cluster.server.node.host import interpreter
 
 
 @pytest.mark.parametrize(("has_lock", "events"), [(True, []), (False, ["interpreter_lock_off"])])

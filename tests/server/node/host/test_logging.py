@@ -11,7 +11,7 @@ import pytest
 import structlog
 
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.server.node.logging import set_up_logging
+from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import CheckedCertificates
 from tests.certificates import issued

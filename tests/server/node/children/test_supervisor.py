@@ -4,9 +4,9 @@ import sys
 
 import pytest
 
-from iotdb_cluster.server.node import supervisor
-from iotdb_cluster.server.node.gateway import GatewaySupervisor
-from iotdb_cluster.server.node.supervisor import FAILING_WINDOW_S, ExitHistory, Launch
+from iotdb_cluster.server.node.children import supervisor
+from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
+from iotdb_cluster.server.node.children.supervisor import FAILING_WINDOW_S, ExitHistory, Launch
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.report import ProcessReport
 from tests.nodes.rig import wait_for

@@ -18,8 +18,8 @@ import structlog
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.protocol.rpc.listener import listen
 from iotdb_cluster.protocol.rpc.stream import Stream
-from iotdb_cluster.server.node.sql_link import SqlProcessLink
-from iotdb_cluster.server.node.supervisor import Launch, Supervisor
+from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
+from iotdb_cluster.server.node.children.supervisor import Launch, Supervisor
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 

@@ -23,8 +23,8 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
-from iotdb_cluster.server.node.job_reports import job_reports
-from iotdb_cluster.server.node.move_progress import MoveProgress, MoveTargets
+from iotdb_cluster.server.node.reports.job_reports import job_reports
+from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.partition.moves import Decision, MoveRecord
 from iotdb_cluster.storage.partition.placement import WEIGHED_BYTES

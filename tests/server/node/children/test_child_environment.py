@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from iotdb_cluster.server.node.gateway import GatewaySupervisor
-from iotdb_cluster.server.node.sql_link import SqlProcessLink
-from iotdb_cluster.server.node.sql_port import SqlPortSupervisor
+from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
+from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
+from iotdb_cluster.server.node.children.sql_port import SqlPortSupervisor
 from iotdb_cluster.settings import Settings
 from tests.environments import NEEDED, SECRET, SECRETS, lacking, names_with_secret
 

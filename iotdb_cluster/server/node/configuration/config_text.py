@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import CommandRefused, StartRefused
-from iotdb_cluster.server.node.config_formats import is_properties, settings_in
+from iotdb_cluster.server.node.configuration.config_formats import is_properties, settings_in
 from iotdb_cluster.settings import Section, Settings
 
 UNITS = "Units: _ms milliseconds, _s seconds, _mb MiB, _bytes bytes."

@@ -19,11 +19,11 @@ from iotdb_cluster.protocol.rpc.nodes import introduction_struct
 from iotdb_cluster.protocol.rpc.transport import Lane, Port
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.idl import STRUCTS
-from iotdb_cluster.server.node import transport as peers
-from iotdb_cluster.server.node.backoff import LONGEST_PAUSE_MS, Backoff
-from iotdb_cluster.server.node.lanes import Lanes, QueuedCall
-from iotdb_cluster.server.node.peer_connection import Connector
-from iotdb_cluster.server.node.transport import PeerTransport
+from iotdb_cluster.server.node.peers import transport as peers
+from iotdb_cluster.server.node.peers.backoff import LONGEST_PAUSE_MS, Backoff
+from iotdb_cluster.server.node.peers.lanes import Lanes, QueuedCall
+from iotdb_cluster.server.node.peers.peer_connection import Connector
+from iotdb_cluster.server.node.peers.transport import PeerTransport
 from iotdb_cluster.types.identity import Node, NodeId, Start
 from iotdb_cluster.types.introduction import Introduction
 from tests.nodes.rig import wait_for
@@ -313,7 +313,7 @@ def test_a_lane_that_idles_ends_its_thread_and_comes_back_when_needed() -> None:
 
 
 def test_a_lane_that_is_full_refuses_and_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("iotdb_cluster.server.node.lanes.QUEUE_MAX_COUNT", 2)
+    monkeypatch.setattr("iotdb_cluster.server.node.peers.lanes.QUEUE_MAX_COUNT", 2)
     with peer_and_transport() as (peer, to, made):
         asked, release, outcomes = threading.Event(), threading.Event(), Outcomes()
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from iotdb_cluster.errors import Fault, StartRefused
 from iotdb_cluster.protocol.network.local_node import known_members
-from iotdb_cluster.server.node.config_formats import settings_in
+from iotdb_cluster.server.node.configuration.config_formats import settings_in
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost

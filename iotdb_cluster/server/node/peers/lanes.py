@@ -15,7 +15,7 @@ from iotdb_cluster.errors import Busy, ClusterError, Unreachable
 from iotdb_cluster.protocol.rpc.caller import BegunCall
 from iotdb_cluster.protocol.rpc.listener import join_all
 from iotdb_cluster.protocol.rpc.transport import Invocation, Lane, Port
-from iotdb_cluster.server.node.peer_connection import Connector, PeerConnection
+from iotdb_cluster.server.node.peers.peer_connection import Connector, PeerConnection
 from iotdb_cluster.types.identity import Node
 
 log = structlog.get_logger()

@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO
 
-from iotdb_cluster.server.node.logging import RotatingLog
+from iotdb_cluster.server.node.host.logging import RotatingLog
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import with_priority
 

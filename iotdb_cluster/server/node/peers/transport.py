@@ -9,8 +9,8 @@ import structlog
 from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
 from iotdb_cluster.pending import BlockingCall, Pending
 from iotdb_cluster.protocol.rpc.transport import Invocation, Lane, Port
-from iotdb_cluster.server.node.lanes import IDLE_S, Lanes, QueuedCall
-from iotdb_cluster.server.node.peer_connection import Connector, PeerConnection
+from iotdb_cluster.server.node.peers.lanes import IDLE_S, Lanes, QueuedCall
+from iotdb_cluster.server.node.peers.peer_connection import Connector, PeerConnection
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
 

@@ -9,9 +9,9 @@ import pytest
 import structlog
 
 from iotdb_cluster.cli.options import complain
-from iotdb_cluster.server.node.gateway import GatewaySupervisor
-from iotdb_cluster.server.node.logging import set_up_logging
-from iotdb_cluster.server.node.supervisor import Launch
+from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
+from iotdb_cluster.server.node.children.supervisor import Launch
+from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.settings import Settings
 from tests.nodes.rig import wait_for
 

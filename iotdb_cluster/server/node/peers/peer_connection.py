@@ -17,7 +17,7 @@ from iotdb_cluster.protocol.rpc.caller import BegunCall, ThriftClient, liveness_
 from iotdb_cluster.protocol.rpc.handshake import MIXED_WITH_FORMAT_1, Greeting
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire.codec import ApplicationError, Codec
-from iotdb_cluster.server.node.backoff import Backoff
+from iotdb_cluster.server.node.peers.backoff import Backoff
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.identity import Node, is_host_name
 from iotdb_cluster.types.introduction import Introduction

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from iotdb_cluster.server.node.child_log import copy_log
+from iotdb_cluster.server.node.children.child_log import copy_log
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import is_journal
 from iotdb_cluster.types.child_environment import child_environment
