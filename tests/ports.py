@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 
-from iotdb_cluster.client import cluster_secrets
+from iotdb_cluster.client.connections import cluster_secrets
 
 RANGES = [range(first, first + 500) for first in range(7_000, 15_000, 500)]
 RPC_PORTS = 50

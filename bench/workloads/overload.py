@@ -16,8 +16,8 @@ from bench.run import Run
 from bench.systems.cluster import Cluster, EarlierRelease
 from bench.systems.system import Protocol
 from bench.writers import BEGIN_MS
+from iotdb_cluster.client.connections.statuses import had_no_effect
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.statuses import had_no_effect
 from iotdb_cluster.errors import OutcomeUnknown, RequestError
 from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defaults
 from iotdb_cluster.system.machine_memory import Memory

@@ -30,8 +30,8 @@ from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, co
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.rescue_report import report_rescue
 from iotdb_cluster.cli.target import client_nodes, logged_in
-from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.logins import Account
+from iotdb_cluster.client.connections.cluster_secrets import tls_for
+from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError

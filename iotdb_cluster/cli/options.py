@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from iotdb_cluster.client.local_time import local_time_zone
+from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.types.time_zones import normalised
 

@@ -19,7 +19,7 @@ from iotdb_cluster.apps.pipe.verification import Verdict, Verification
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes
-from iotdb_cluster.client.failover import Address, parse_addresses
+from iotdb_cluster.client.connections.failover import Address, parse_addresses
 from iotdb_cluster.cluster.metagroup.derived.losses import LossCause
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.errors import ClusterError, CommandRefused, RequestError

@@ -10,7 +10,7 @@ from rich.text import Text
 from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.report import group_name
 from iotdb_cluster.types.wording import counted

@@ -115,7 +115,7 @@ def _load(name: str) -> Any:
         passes_on = {"ignore_unknown_options": True, "allow_extra_args": True}
         alone.command(name, context_settings=passes_on, add_help_option=False)(function)
     elif subcommand.kind is Kind.CLIENT:
-        from iotdb_cluster.client.tls_flags import with_tls_flags
+        from iotdb_cluster.client.connections.tls_flags import with_tls_flags
 
         alone.command(name, cls=PlainHelpCommand)(with_tls_flags(function))
     else:

@@ -15,9 +15,9 @@ from iotdb_cluster.cli.options import complain
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
 from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
 from iotdb_cluster.client.admin.status import first_responding
-from iotdb_cluster.client.cluster_secrets import remember_configuration
-from iotdb_cluster.client.failover import Address, parse_address, parse_addresses
-from iotdb_cluster.client.statuses import had_no_effect
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
+from iotdb_cluster.client.connections.failover import Address, parse_address, parse_addresses
+from iotdb_cluster.client.connections.statuses import had_no_effect
 from iotdb_cluster.errors import (
     CommandRefused,
     OutcomeUnknown,

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pyarrow as pa
 
-from iotdb_cluster.client.time_texts import time_texts
+from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.types.paths import ROOT, path_above
 
 _NAMES_SERIES = re.compile(r"(?:(?P<function>\w+)\()?(?P<path>root\..+?)(?(function)\))", re.DOTALL)

@@ -4,6 +4,8 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Any, Self
 
+from iotdb_cluster.client.calls.row_calls import Refused, check_all_written
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.dbapi_errors import (
     DatabaseError,
     DataError,
@@ -17,10 +19,8 @@ from iotdb_cluster.client.dbapi_errors import (
     Warning,
     translated,
 )
-from iotdb_cluster.client.failover import Address
-from iotdb_cluster.client.literals import with_parameters
+from iotdb_cluster.client.encoding.literals import with_parameters
 from iotdb_cluster.client.result import TIME, Result
-from iotdb_cluster.client.row_calls import Refused, check_all_written
 from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import RowsRefused
 from iotdb_cluster.sql.rules import RULES

@@ -5,9 +5,9 @@ from types import MappingProxyType
 
 import structlog
 
-from iotdb_cluster.client.device_calls import DeviceBlock
-from iotdb_cluster.client.failover import Failover
-from iotdb_cluster.client.logins import Login
+from iotdb_cluster.client.calls.device_calls import DeviceBlock
+from iotdb_cluster.client.connections.failover import Failover
+from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.tls import Tls

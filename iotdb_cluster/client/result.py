@@ -14,9 +14,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.client.logins import Login
-from iotdb_cluster.client.pages import Column, Page, decode_rows, decode_series, joined, side_by_side
-from iotdb_cluster.client.statuses import check, had_no_effect, typed
+from iotdb_cluster.client.connections.logins import Login
+from iotdb_cluster.client.connections.statuses import check, had_no_effect, typed
+from iotdb_cluster.client.encoding.pages import Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.errors import (
     ClusterError,

@@ -12,20 +12,20 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import ArrayLike
 
-from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
-from iotdb_cluster.client.failover import Address, parse_addresses
-from iotdb_cluster.client.job_calls import report_job
-from iotdb_cluster.client.local_time import local_time_zone
-from iotdb_cluster.client.logins import Account, Login, Logins
+from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
+from iotdb_cluster.client.calls.job_calls import report_job
+from iotdb_cluster.client.calls.row_calls import Refused, RowCalls, TextRow, check_all_written
+from iotdb_cluster.client.calls.sql_calls import SqlCalls
+from iotdb_cluster.client.connections.cluster_secrets import tls_for
+from iotdb_cluster.client.connections.failover import Address, parse_addresses
+from iotdb_cluster.client.connections.logins import Account, Login, Logins
+from iotdb_cluster.client.connections.statuses import check, check_tablet
+from iotdb_cluster.client.encoding.local_time import local_time_zone
+from iotdb_cluster.client.encoding.values import packed_column, text_of, time_of, type_of
 from iotdb_cluster.client.result import QueryHandle, Result
-from iotdb_cluster.client.row_calls import Refused, RowCalls, TextRow, check_all_written
-from iotdb_cluster.client.sql_calls import SqlCalls
-from iotdb_cluster.client.statuses import check, check_tablet
 from iotdb_cluster.client.tables.arrow import Table, arrow_table, is_table, times_of
 from iotdb_cluster.client.tables.blocks import blocks_of
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns, MixedRows, calls_of, rows_of_columns
-from iotdb_cluster.client.values import packed_column, text_of, time_of, type_of
 from iotdb_cluster.errors import WARNING, RemoteError, RowsRefused, ValueRefused
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError

@@ -2,7 +2,7 @@
 
 from datetime import UTC
 
-from iotdb_cluster.client.logins import Account
+from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.statements import SetConsistencyLevel, SetTimeZone

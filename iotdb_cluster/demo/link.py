@@ -7,7 +7,7 @@ import time
 from contextlib import suppress
 from typing import Self
 
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 
 PART_BYTES = 1_400
 BUFFER_BYTES = 8 * 1024

@@ -11,8 +11,8 @@ from rich.table import Table
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.shell.chart import draw_in_terminal
 from iotdb_cluster.cli.tables import number_columns, titled_table
+from iotdb_cluster.client.encoding.time_texts import time_text
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.demo.stations import STATIONS, Site
 from iotdb_cluster.demo.writers import connect
 

@@ -11,8 +11,8 @@ from iotdb_cluster.cli import target
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster, running_nodes
 from iotdb_cluster.cli.target import client_nodes, meta_node
-from iotdb_cluster.client import cluster_secrets
-from iotdb_cluster.client.cluster_secrets import secret_for
+from iotdb_cluster.client.connections import cluster_secrets
+from iotdb_cluster.client.connections.cluster_secrets import secret_for
 from iotdb_cluster.errors import CommandRefused
 
 

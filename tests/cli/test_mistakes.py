@@ -13,7 +13,7 @@ import pytest
 from iotdb_cluster import Session
 from iotdb_cluster.cli import main
 from iotdb_cluster.cli.local.running_clusters import check_ports, note_cluster
-from iotdb_cluster.client.failover import parse_address
+from iotdb_cluster.client.connections.failover import parse_address
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE
 from iotdb_cluster.types.identity import address_text
@@ -72,7 +72,7 @@ def test_a_port_where_nobody_listens(
         return log_in(session, within_ms=1_000)
 
     monkeypatch.setattr(Session, "open", noting)
-    monkeypatch.setattr("iotdb_cluster.client.failover.FIRST_CONTACT_S", 0.1)
+    monkeypatch.setattr("iotdb_cluster.client.connections.failover.FIRST_CONTACT_S", 0.1)
     said = complaint(*command, "--node", nobody)
     # That is one attempt, and a longer one in case the link is slow. Other calls go on trying for 20 to 60 seconds.
     assert [3_000 + 4_000] == logins

@@ -12,7 +12,7 @@ from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli import main
 from iotdb_cluster.cli.shell.completion import SqlCompleter
-from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import time_text
 from tests.nodes.rig import RunningNode, one_node
 
 Run = Callable[..., Result]

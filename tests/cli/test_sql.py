@@ -19,7 +19,7 @@ from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.statements import HELP
 from iotdb_cluster.cli.shell.table import lines_of_label, show_table
 from iotdb_cluster.cli.text import short_names
-from iotdb_cluster.client.script import first_of, is_complete
+from iotdb_cluster.client.interactive.script import first_of, is_complete
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, NoLeader, OutcomeUnknown
 from iotdb_cluster.sql.rules import CURRENT, V2020

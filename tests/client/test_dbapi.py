@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 import iotdb_cluster
-from iotdb_cluster.client.literals import literal_of, with_parameters
+from iotdb_cluster.client.encoding.literals import literal_of, with_parameters
 from iotdb_cluster.errors import ValueRefused
 from tests.nodes.rig import RunningNode
 

@@ -11,8 +11,8 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from iotdb_cluster.client import routes
-from iotdb_cluster.client.routes import Routes
+from iotdb_cluster.client.connections import routes
+from iotdb_cluster.client.connections.routes import Routes
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
 from iotdb_cluster.errors import Busy, OutcomeUnknown, RowsRefused, Unreachable, ValueRefused

@@ -10,10 +10,10 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from iotdb_cluster.client import failover
-from iotdb_cluster.client.local_time import local_time_zone
+from iotdb_cluster.client.connections import failover
+from iotdb_cluster.client.encoding.local_time import local_time_zone
+from iotdb_cluster.client.encoding.values import packed_column, text_of
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.values import packed_column, text_of
 from iotdb_cluster.errors import (
     DiskNearlyFull,
     NoLeader,

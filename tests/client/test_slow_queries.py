@@ -4,8 +4,8 @@ import threading
 
 import pytest
 
-from iotdb_cluster.client import logins
-from iotdb_cluster.client.failover import Failover
+from iotdb_cluster.client.connections import logins
+from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.clock import Deadline, MonotonicClock
 from iotdb_cluster.errors import OutcomeUnknown

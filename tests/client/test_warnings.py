@@ -7,9 +7,9 @@ from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from iotdb_cluster.cli.main import app
-from iotdb_cluster.client.advice import notes_for
-from iotdb_cluster.client.confirmations import confirmation_for
 from iotdb_cluster.client.dbapi import connect
+from iotdb_cluster.client.interactive.advice import notes_for
+from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.identity import address_text

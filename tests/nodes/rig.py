@@ -20,7 +20,7 @@ from thriftpy2.thrift import TApplicationException, TClient
 from thriftpy2.transport import TCyFramedTransportFactory, TFramedTransportFactory
 
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.cluster_secrets import remember_secret
+from iotdb_cluster.client.connections.cluster_secrets import remember_secret
 from iotdb_cluster.protocol.payloads.batches import decode_batch
 from iotdb_cluster.protocol.payloads.filters import encode_filter
 from iotdb_cluster.protocol.payloads.tables import TableLayout, decode_table

@@ -1,6 +1,6 @@
 """A port that a test gets carries nothing over from the test that had it before."""
 
-from iotdb_cluster.client import cluster_secrets
+from iotdb_cluster.client.connections import cluster_secrets
 from tests.ports import own_range, unused_ports
 
 

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.backup.archive import open_archive
 from iotdb_cluster.apps.backup.backups import back_up
 from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.apps.backup.sources import RunningCluster
-from iotdb_cluster.client.statuses import is_transient, typed
+from iotdb_cluster.client.connections.statuses import is_transient, typed
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable

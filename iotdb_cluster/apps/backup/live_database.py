@@ -8,9 +8,9 @@ import numpy as np
 
 from iotdb_cluster.apps.backup.saved_rows import block_calls, series_calls
 from iotdb_cluster.apps.backup.sources import ClusterCalls, state_of
-from iotdb_cluster.client.device_calls import DeviceBlock, DeviceCalls
-from iotdb_cluster.client.row_calls import RowCalls
-from iotdb_cluster.client.statuses import check
+from iotdb_cluster.client.calls.device_calls import DeviceBlock, DeviceCalls
+from iotdb_cluster.client.calls.row_calls import RowCalls
+from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
 from iotdb_cluster.protocol.wire import structs

@@ -7,9 +7,9 @@ from time import sleep
 from typing import Any, Protocol, TypeVar
 
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS, OfferedPart, content_in, uncovered
-from iotdb_cluster.client.failover import parse_address
-from iotdb_cluster.client.logins import Account, Login, Logins
-from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.client.connections.failover import parse_address
+from iotdb_cluster.client.connections.logins import Account, Login, Logins
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
 from iotdb_cluster.cluster.metagroup.snapshot import decode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState

@@ -13,9 +13,9 @@ import typer
 
 from iotdb_cluster.apps.gateway.process import GatewayProcess
 from iotdb_cluster.apps.gateway.settings import BODIES_MAX_BYTES, GatewaySettings
-from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.failover import parse_address, parse_addresses
-from iotdb_cluster.client.tls_flags import with_tls_flags
+from iotdb_cluster.client.connections.cluster_secrets import tls_for
+from iotdb_cluster.client.connections.failover import parse_address, parse_addresses
+from iotdb_cluster.client.connections.tls_flags import with_tls_flags
 from iotdb_cluster.errors import ClusterError, StartRefused
 from iotdb_cluster.system.journald import LogHandler, is_journal, print_error, with_priority
 from iotdb_cluster.system.machine_memory import read_memory

@@ -21,7 +21,7 @@ from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.types.report import SECONDS, Report, Sample, group_name
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import FETCH_ROWS, MAY_WRITE, first_words

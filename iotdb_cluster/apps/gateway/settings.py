@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.sizes import MIB
 

@@ -23,8 +23,8 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
 from iotdb_cluster.apps.standard_sql.protocol.arrow_client import ArrowClient
 from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
-from iotdb_cluster.client.cluster_secrets import tls_for
-from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.client.connections.cluster_secrets import tls_for
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.types.gateway_proof import forwarded_for
 

@@ -10,7 +10,7 @@ from functools import cache, partial
 from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import Survey, take_survey
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.types.identity import address_text

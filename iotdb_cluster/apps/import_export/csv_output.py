@@ -9,7 +9,7 @@ import pyarrow.csv
 
 from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.guard import guarded_tables
-from iotdb_cluster.client.time_texts import time_texts
+from iotdb_cluster.client.encoding.time_texts import time_texts
 
 
 def csv_of(

@@ -6,9 +6,9 @@ from typing import Any, BinaryIO
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.client.pages import plain_floats
+from iotdb_cluster.client.encoding.pages import plain_floats
+from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.client.result import TIME
-from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.errors import CommandRefused
 
 QUOTES = ("'", '"')

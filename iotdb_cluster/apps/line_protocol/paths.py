@@ -13,8 +13,8 @@ from typing import cast
 import structlog
 
 from iotdb_cluster.apps.line_protocol.parser import Head, head_of
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import ROOT, check_device, node_of

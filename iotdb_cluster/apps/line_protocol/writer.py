@@ -10,8 +10,8 @@ import numpy as np
 from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.values import add_reason
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode
 from iotdb_cluster.types.paths import name_of

@@ -17,8 +17,8 @@ from iotdb_cluster.apps.mqtt.placement import Placement
 from iotdb_cluster.apps.mqtt.remarks import series_text
 from iotdb_cluster.apps.mqtt.sinks import Stored
 from iotdb_cluster.apps.mqtt.values import Point, points_of, type_of
+from iotdb_cluster.client.encoding.time_texts import time_text
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.errors import ClusterError, PathExists, RequestError, StatusCode
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import fitting, rounding_error

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.mqtt.placement import Placement
 from iotdb_cluster.apps.mqtt.remarks import Remarks
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.values import Point, point_at, rows_of
-from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import ErrorKind, RequestError, RowsRefused, StatusCode, StatusError
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.refused_writes import is_listed

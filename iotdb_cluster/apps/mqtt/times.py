@@ -13,7 +13,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, 
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
-from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import time_text
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times

@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from iotdb_cluster.apps.pipe.pace import Pace
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.client.connections.logins import Login
+from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.client.internal_session import InternalSession, Route
-from iotdb_cluster.client.logins import Login
-from iotdb_cluster.client.statuses import check
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeStep
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, RequestError, Unsupported

@@ -11,7 +11,7 @@ import pyarrow.parquet
 
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.schema_differences import labels_of, series_text
-from iotdb_cluster.client.literals import literal_of
+from iotdb_cluster.client.encoding.literals import literal_of
 from iotdb_cluster.sql.names import name_text, path_text, quoted
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow, devices_to_arrow, times_to_arrow

@@ -23,8 +23,8 @@ from iotdb_cluster.apps.pipe.saved_values import SavedValues
 from iotdb_cluster.apps.pipe.schema_differences import left_out_text
 from iotdb_cluster.apps.pipe.schemas import SchemaCopy
 from iotdb_cluster.apps.pipe.sweep import DailySweep
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.jobs import JobReporter
-from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss
 from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe, PipeOptions, PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import loss_text

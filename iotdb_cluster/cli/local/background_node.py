@@ -19,8 +19,8 @@ from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
 from iotdb_cluster.client.admin.health.lost_nodes import group_that_needs
 from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult, start_progress, survey_from
-from iotdb_cluster.client.cluster_secrets import remember_configuration
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
 from iotdb_cluster.protocol.network.dialer import redirect
 from iotdb_cluster.protocol.network.listening_socket import bound_socket

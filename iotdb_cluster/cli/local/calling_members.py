@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 
 from iotdb_cluster.client.admin.calls import META_SERVICE
-from iotdb_cluster.client.cluster_secrets import remember_configuration, tls_for
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, tls_for
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import Fault, NotReady, RequestError
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, shared_codec

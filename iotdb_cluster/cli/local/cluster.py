@@ -24,7 +24,7 @@ import yaml
 
 from iotdb_cluster.cli.local.background_node import spawn_node
 from iotdb_cluster.client.admin.calls import ask_current_report, ask_report
-from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
 from iotdb_cluster.protocol.rpc.listener import is_outgoing
 from iotdb_cluster.server.node.children import gateway

@@ -22,7 +22,7 @@ from iotdb_cluster.cli.local.systemd_units import SERVICE_CONF
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.client.cluster_secrets import remember_configuration
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
 from iotdb_cluster.protocol.network.local_node import known_members

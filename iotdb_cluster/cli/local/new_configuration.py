@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.systemd_units import SERVICE_DATA_DIR, write_units
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
-from iotdb_cluster.client.local_time import local_time_zone
+from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
 from iotdb_cluster.server.node.configuration.config_text import as_yaml

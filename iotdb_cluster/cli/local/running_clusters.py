@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from iotdb_cluster.cli.local.cluster import SECRET_FILE, LocalNode, remembered_nodes, secret_of
-from iotdb_cluster.client.cluster_secrets import remember_configuration, remember_secret
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use

@@ -10,8 +10,8 @@ from iotdb_cluster.cli.local.stop_node import stop_node
 from iotdb_cluster.cli.local.systemd_units import NODE_UNIT, SERVICE_CONF
 from iotdb_cluster.client.admin.health.problem import Problem, Severity
 from iotdb_cluster.client.admin.status import ClusterStatus, examine_cluster
-from iotdb_cluster.client.cluster_secrets import remember_configuration
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use

@@ -11,8 +11,8 @@ from rich.text import Text
 
 from iotdb_cluster.cli.shell.outages import first_after_outages
 from iotdb_cluster.cli.text import short_names
+from iotdb_cluster.client.encoding.time_texts import time_text
 from iotdb_cluster.client.result import Result, import_optional
-from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

@@ -12,7 +12,7 @@ from rich.console import Console
 
 from iotdb_cluster.cli.shell.completion import SqlCompleter
 from iotdb_cluster.cli.shell.statements import Quit, Statements
-from iotdb_cluster.client.script import is_complete
+from iotdb_cluster.client.interactive.script import is_complete
 from iotdb_cluster.client.session import READING, Session, first_words
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.sql.rules import RULES

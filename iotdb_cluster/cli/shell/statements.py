@@ -12,11 +12,11 @@ from rich.console import Console
 from iotdb_cluster.apps.import_export.exporter.formats import PARQUET, WRITERS
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.cli.shell.table import show_table
-from iotdb_cluster.client.advice import hints_for, notes_for
-from iotdb_cluster.client.confirmations import confirmation_for
+from iotdb_cluster.client.interactive.advice import hints_for, notes_for
+from iotdb_cluster.client.interactive.confirmations import confirmation_for
+from iotdb_cluster.client.interactive.schema_lookup import parsed
+from iotdb_cluster.client.interactive.script import COMMAND, first_of
 from iotdb_cluster.client.result import Result
-from iotdb_cluster.client.schema_lookup import parsed
-from iotdb_cluster.client.script import COMMAND, first_of
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.sql.rules import RULES

@@ -5,8 +5,8 @@ from contextlib import closing
 from time import perf_counter
 from typing import Any
 
-from iotdb_cluster.client.cluster_secrets import remember_members, secret_for, tls_for
-from iotdb_cluster.client.failover import Address, Failover
+from iotdb_cluster.client.connections.cluster_secrets import remember_members, secret_for, tls_for
+from iotdb_cluster.client.connections.failover import Address, Failover
 from iotdb_cluster.errors import (
     ClusterError,
     LookUpFailed,

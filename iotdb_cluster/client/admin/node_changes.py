@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.health import learner_checks, move_checks
 from iotdb_cluster.client.admin.health.survey import Survey, take_survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
 from iotdb_cluster.client.admin.status import MB, describe_moves
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import (
     CommandRefused,
     NoLeader,

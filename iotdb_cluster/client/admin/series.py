@@ -8,7 +8,7 @@ from typing import Any, Self
 import numpy as np
 
 from iotdb_cluster.client.admin.calls import DATA_SERVICE, NodeClient, ask_current_report
-from iotdb_cluster.client.failover import Address, Failover
+from iotdb_cluster.client.connections.failover import Address, Failover
 from iotdb_cluster.errors import ClusterError, PathNotFound, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.batches import NO_MORE, decode_batch
 from iotdb_cluster.protocol.payloads.schemas import decode_schemas

@@ -12,7 +12,7 @@ from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey, take_survey
 from iotdb_cluster.client.admin.health.zone_checks import survives_zone_loss, verdict
 from iotdb_cluster.client.admin.health.zone_verdict import zones_in
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, group_name

@@ -12,7 +12,7 @@ import pytest
 
 from iotdb_cluster.apps.backup import restores
 from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster, state_of
-from iotdb_cluster.client.logins import Account
+from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.logstore import disk

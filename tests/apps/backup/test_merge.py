@@ -9,7 +9,7 @@ import pytest
 from iotdb_cluster.apps.backup import saved_rows
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.sources import ClusterCalls
-from iotdb_cluster.client.logins import Account
+from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.services.devices import DeviceService
 from iotdb_cluster.storage.timeseries.settings import StoreSettings

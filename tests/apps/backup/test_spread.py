@@ -8,7 +8,7 @@ import pytest
 
 from iotdb_cluster.apps.backup import restores
 from iotdb_cluster.apps.backup.sources import ClusterCalls, RunningCluster, state_of
-from iotdb_cluster.client.logins import Account
+from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.pending import drive
 from iotdb_cluster.types.buckets import bucket_of
 from tests.apps.backup.conftest import Server, command, fill_plant

@@ -7,7 +7,7 @@ from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
 from iotdb_cluster.apps.mqtt.sinks import ClusterSink
-from iotdb_cluster.client.statuses import error_of, is_transient
+from iotdb_cluster.client.connections.statuses import error_of, is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 from tests.apps.backup.faults import power_cut
 from tests.apps.gateway.rig import gateway

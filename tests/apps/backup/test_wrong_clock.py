@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.confirmations import confirmation_for
+from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.errors import RequestError

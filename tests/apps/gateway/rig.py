@@ -14,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from iotdb_cluster.apps.gateway.process import GatewayProcess
 from iotdb_cluster.apps.gateway.settings import GatewaySettings
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 
 TIMEOUT_S = 30
 ROOT = {"Authorization": "Basic " + base64.b64encode(b"root:root").decode()}

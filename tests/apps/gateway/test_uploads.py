@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from iotdb_cluster.apps.gateway.console import import_process, imports, uploads
-from iotdb_cluster.client import cluster_secrets
+from iotdb_cluster.client.connections import cluster_secrets
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.machine_memory import Memory

@@ -12,7 +12,7 @@ from iotdb_cluster.apps.mqtt.decoder import Decoder
 from iotdb_cluster.apps.mqtt.dry_run import printing_sink
 from iotdb_cluster.apps.mqtt.mapping import Mapping
 from iotdb_cluster.apps.mqtt.topics import Template
-from iotdb_cluster.client.logins import Logins
+from iotdb_cluster.client.connections.logins import Logins
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode, StatusError
 from iotdb_cluster.types.old_wording import BEING_RESTORED

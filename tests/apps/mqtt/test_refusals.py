@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.apps.mqtt import sinks
 from iotdb_cluster.apps.mqtt.session import SubscriberSession
-from iotdb_cluster.client import statuses
+from iotdb_cluster.client.connections import statuses
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import BelowSeries, NeedsQuotes
 from iotdb_cluster.server.services.peers import error_kinds

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from structlog.testing import capture_logs
 
-from iotdb_cluster.client import cluster_secrets
+from iotdb_cluster.client.connections import cluster_secrets
 from tests.apps.backup.conftest import command
 from tests.nodes.asking import ask, do, request
 from tests.nodes.rig import ALONE, RunningNode, code, logged_in, new_nodes, one_node, running, wait_for

@@ -5,7 +5,7 @@ from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from iotdb_cluster.cli.main import app
-from iotdb_cluster.client.confirmations import confirmation_for
+from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.into import changes

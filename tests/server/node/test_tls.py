@@ -14,8 +14,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 import iotdb_cluster
 from iotdb_cluster import Session
 from iotdb_cluster.cli.local.authority import Authority
-from iotdb_cluster.client import cluster_secrets
-from iotdb_cluster.client.cluster_secrets import remember_configuration
+from iotdb_cluster.client.connections import cluster_secrets
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.errors import Fault, RemoteError, StartRefused, TlsFailed
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from iotdb_cluster.protocol.rpc.handshake import Greeting

@@ -9,7 +9,7 @@ from iotdb_cluster.apps.backup.archive import BackupGeneration, open_archive
 from iotdb_cluster.apps.backup.backups import back_up
 from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.apps.backup.sources import RunningCluster
-from iotdb_cluster.client.statuses import typed
+from iotdb_cluster.client.connections.statuses import typed
 from iotdb_cluster.errors import RemoteError
 from tests.sim.cluster.scene import Scene
 

@@ -8,7 +8,7 @@ from itertools import pairwise
 from random import Random
 from typing import Any
 
-from iotdb_cluster.client.pages import decode_rows
+from iotdb_cluster.client.encoding.pages import decode_rows
 from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.batches import decode_batch

@@ -20,7 +20,7 @@ from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event,
 from iotdb_cluster.apps.import_export.importer.importer import Progress, open_import
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.loader import load
-from iotdb_cluster.client.cluster_secrets import tls_flags
+from iotdb_cluster.client.connections.cluster_secrets import tls_flags
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError

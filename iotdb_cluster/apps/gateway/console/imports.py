@@ -15,7 +15,7 @@ from iotdb_cluster.apps.gateway.console.import_task import Event, ImportTask
 from iotdb_cluster.apps.gateway.console.uploads import Upload, Uploads, require_write_privilege
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused, StreamedResponse
 from iotdb_cluster.apps.gateway.rest.bodies import json_of
-from iotdb_cluster.client.cluster_secrets import tls_for
+from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.types.gateway_proof import forwarded_for

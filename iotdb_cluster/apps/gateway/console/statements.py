@@ -12,11 +12,11 @@ from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
 from iotdb_cluster.apps.gateway.result_formats import JSON_MAX_BYTES, shown_bytes
 from iotdb_cluster.apps.standard_sql.errors import PgError
 from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
-from iotdb_cluster.client.advice import hints_for, notes_for
-from iotdb_cluster.client.confirmations import confirmation_for
-from iotdb_cluster.client.script import statements_in
+from iotdb_cluster.client.connections.statuses import is_transient
+from iotdb_cluster.client.interactive.advice import hints_for, notes_for
+from iotdb_cluster.client.interactive.confirmations import confirmation_for
+from iotdb_cluster.client.interactive.script import statements_in
 from iotdb_cluster.client.session import FETCH_ROWS, Session
-from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.dialect import SqlDialect
 

@@ -13,7 +13,7 @@ from iotdb_cluster.apps.gateway.influx.influxql import InfluxQL
 from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
-from iotdb_cluster.client.statuses import is_transient
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 
 VERSION_HEADERS = {"X-Influxdb-Version": "1.8.10", "X-Influxdb-Build": "OSS"}

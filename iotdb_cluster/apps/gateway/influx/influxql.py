@@ -8,8 +8,8 @@ from typing import Any
 from iotdb_cluster.apps.gateway.names import last_name, path_of, sql_path
 from iotdb_cluster.apps.gateway.requests import HttpRefused
 from iotdb_cluster.apps.line_protocol.paths import DEFAULT_POLICIES, POLICY_SIGN, DevicePaths
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
 
 STATEMENTS_MAX_COUNT = 1_000

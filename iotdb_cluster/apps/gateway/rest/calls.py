@@ -18,9 +18,9 @@ from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused
 from iotdb_cluster.apps.gateway.rest.bodies import field_of, json_of, list_of, query_of
 from iotdb_cluster.apps.gateway.rest.rows import JsonRows, kind_of
 from iotdb_cluster.apps.gateway.result_formats import ARROW, CSV, TooManyRows, arrow_parts, csv_parts, json_columns
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session, first_words
-from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused, StatusCode
 from iotdb_cluster.types.paths import stored_node
 from iotdb_cluster.types.remedies import NO_TABLE_MODEL

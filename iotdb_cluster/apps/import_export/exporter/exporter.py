@@ -18,9 +18,9 @@ from iotdb_cluster.apps.import_export.exporter.formats import CSV, PARQUET, WRIT
 from iotdb_cluster.apps.import_export.exporter.mixed_types import split_by_types
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.apps.import_export.tool_form import write_tool_csv
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.statuses import is_transient
 from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_text

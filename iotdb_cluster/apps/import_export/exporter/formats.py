@@ -10,9 +10,9 @@ import pyarrow.parquet
 
 from iotdb_cluster.apps.import_export.binary_columns import as_digits
 from iotdb_cluster.apps.import_export.csv_output import csv_of
-from iotdb_cluster.client.pages import plain_floats
+from iotdb_cluster.client.encoding.pages import plain_floats
+from iotdb_cluster.client.encoding.time_texts import time_texts
 from iotdb_cluster.client.tables.arrow import type_name_of
-from iotdb_cluster.client.time_texts import time_texts
 from iotdb_cluster.types.schema import LogicalType
 
 CSV, JSON, PARQUET = "csv", "json", "parquet"

@@ -18,9 +18,9 @@ from iotdb_cluster.apps.import_export.importer.summary import PREVIEW_ROWS
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome
+from iotdb_cluster.client.encoding.time_texts import time_text
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
-from iotdb_cluster.client.time_texts import time_text
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, stored_path
 from iotdb_cluster.types.precision import Precision

@@ -25,7 +25,7 @@ from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
-from iotdb_cluster.client.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import time_text
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.storage.columns.frames import Mask

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.apps.standard_sql.engine.tables import Device
-from iotdb_cluster.client.device_calls import DeviceBlock
+from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.types.devices import DeviceScan, RowChoice, RowLimit

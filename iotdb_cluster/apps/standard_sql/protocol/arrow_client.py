@@ -22,7 +22,7 @@ from iotdb_cluster.apps.standard_sql.protocol.messages import (
     int32,
     string,
 )
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import LookUpFailed
 from iotdb_cluster.protocol.network.dialer import dial
 from iotdb_cluster.protocol.rpc.stream import Stream

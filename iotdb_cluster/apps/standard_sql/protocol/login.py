@@ -12,7 +12,7 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, pg_error_o
 from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
 from iotdb_cluster.apps.standard_sql.protocol.startup import LoginRequest
 from iotdb_cluster.apps.standard_sql.protocol.variables import Variables
-from iotdb_cluster.client.cluster_secrets import tls_for
+from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings

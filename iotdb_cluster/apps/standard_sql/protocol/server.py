@@ -25,7 +25,7 @@ from iotdb_cluster.apps.standard_sql.protocol.messages import AUTHENTICATION_OK,
 from iotdb_cluster.apps.standard_sql.protocol.requests import RequestLoop
 from iotdb_cluster.apps.standard_sql.protocol.session import SqlSession
 from iotdb_cluster.apps.standard_sql.protocol.startup import CancelRequest, LoginRequest, receive_startup
-from iotdb_cluster.client.cluster_secrets import remember_configuration
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.protocol.rpc.stream import Stream

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.report import GroupReport, Report

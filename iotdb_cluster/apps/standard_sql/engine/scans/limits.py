@@ -8,7 +8,7 @@ import numpy as np
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.times import TimeRange
-from iotdb_cluster.client.device_calls import DeviceBlock
+from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import RowLimit
 
 _GROWTH = 4

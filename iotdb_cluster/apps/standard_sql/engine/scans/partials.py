@@ -16,7 +16,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Field
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TIMESTAMPTZ, TimeRange, first_time_from
 from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
-from iotdb_cluster.client.device_calls import DeviceBlock
+from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import LOW_BITS, Aggregation, Partial, PartialFunction
 
 _EXACT_SUM = pa.decimal128(38, 0)

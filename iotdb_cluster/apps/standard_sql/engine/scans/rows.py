@@ -10,7 +10,7 @@ from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.scans.block_columns import KEY_TYPE, BlockColumns
 from iotdb_cluster.apps.standard_sql.engine.scans.limits import WindowLimit, blocks_within, describe_limit
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
-from iotdb_cluster.client.device_calls import DeviceBlock
+from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from iotdb_cluster.client.cluster_secrets import tls_flags
+from iotdb_cluster.client.connections.cluster_secrets import tls_flags
 
 _OPTIONS = {
     "tls": typer.Option(metavar="off|allow|require", show_default="require with a file", help="TLS to the nodes."),

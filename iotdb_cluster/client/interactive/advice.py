@@ -8,7 +8,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
-from iotdb_cluster.client.schema_lookup import SchemaLookup, parsed
+from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup, parsed
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import StatusError
 from iotdb_cluster.sql import statements as sql

@@ -7,8 +7,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.client.logins import Login, Logins
-from iotdb_cluster.client.statuses import check
+from iotdb_cluster.client.connections.logins import Login, Logins
+from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.errors import MalformedInput, RemoteError, RequestError, Unsupported, ValueRefused
 from iotdb_cluster.protocol.payloads.device_scans import encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_devices, decode_page

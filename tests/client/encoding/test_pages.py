@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.client.pages import decode_rows, decode_series
+from iotdb_cluster.client.encoding.pages import decode_rows, decode_series
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.schema import DataType

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from iotdb_cluster.client.failover import Failover
+from iotdb_cluster.client.connections.failover import Failover
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown, RequestError, TlsFailed, Unreachable
 
 

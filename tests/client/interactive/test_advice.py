@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.client.advice import hints_for
-from iotdb_cluster.client.confirmations import confirmation_for
+from iotdb_cluster.client.interactive.advice import hints_for
+from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 
 

@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.network.dialer import redirect
 from iotdb_cluster.protocol.network.local_node import has_run_here, known_members, own_redirects

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Generic, Protocol, TypeVar
 
-from iotdb_cluster.client.statuses import had_no_effect, is_over_time_limit, typed
+from iotdb_cluster.client.connections.statuses import had_no_effect, is_over_time_limit, typed
 from iotdb_cluster.errors import OutcomeUnknown, Overloaded, RemoteError, RequestError, StatusCode, Unreachable
 
 FIRST_PAUSE_S = 0.02

@@ -10,7 +10,7 @@ from itertools import pairwise
 
 import numpy as np
 
-from iotdb_cluster.client.values import text_of
+from iotdb_cluster.client.encoding.values import text_of
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.rules import V2020, Rules
 from iotdb_cluster.sql.tokens import pieces

@@ -1,7 +1,7 @@
 """The call of the client port by which a job reports."""
 
-from iotdb_cluster.client.logins import Login, Logins
-from iotdb_cluster.client.statuses import check
+from iotdb_cluster.client.connections.logins import Login, Logins
+from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.errors import RemoteError, RequestError, StatusCode, Unsupported
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError

@@ -5,9 +5,9 @@ import socket
 import numpy as np
 import pytest
 
-from iotdb_cluster.client import failover
+from iotdb_cluster.client.connections import failover
+from iotdb_cluster.client.connections.statuses import had_no_effect, typed
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.client.statuses import had_no_effect, typed
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.protocol.rpc import channel, stream

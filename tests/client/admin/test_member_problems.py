@@ -4,8 +4,8 @@ import pytest
 
 from iotdb_cluster.types.report import Report, SnapshotReport
 from iotdb_cluster.types.sizes import MIB
+from tests.client.admin.test_problems import THIRD, assert_only, over_time, problems
 from tests.client.reports import at, blind, group, healthy
-from tests.client.test_problems import THIRD, assert_only, over_time, problems
 
 LEARNING = {"members": (1, 2), "learners": (3,)}
 NO_NAME = ("the look-up of db2 has failed",)

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import Any
 
-from iotdb_cluster.client.failover import Address
-from iotdb_cluster.client.logins import Login, Logins
+from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.client.connections.logins import Login, Logins
+from iotdb_cluster.client.connections.statuses import check, check_query, error_of, error_of_status
 from iotdb_cluster.client.result import QueryHandle
-from iotdb_cluster.client.statuses import check, check_query, error_of, error_of_status
 from iotdb_cluster.errors import RemoteError, RequestError, RowsRefused
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.client.leader_calls import NumberedBlock, by_leader, run_in_parallel
-from iotdb_cluster.client.logins import Login, Logins
-from iotdb_cluster.client.statuses import check, error_of_rows, error_of_status, had_no_effect
+from iotdb_cluster.client.calls.leader_calls import NumberedBlock, by_leader, run_in_parallel
+from iotdb_cluster.client.connections.logins import Login, Logins
+from iotdb_cluster.client.connections.statuses import check, error_of_rows, error_of_status, had_no_effect
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused
 from iotdb_cluster.protocol.payloads.blocks import decode_positions

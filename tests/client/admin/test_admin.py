@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.client import cluster_secrets
 from iotdb_cluster.client.admin.calls import ask_report
-from iotdb_cluster.client.cluster_secrets import remember_secret
+from iotdb_cluster.client.connections import cluster_secrets
+from iotdb_cluster.client.connections.cluster_secrets import remember_secret
 from iotdb_cluster.errors import NotAuthenticated
 from tests.nodes.rig import new_nodes, running
 

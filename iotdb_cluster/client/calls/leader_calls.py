@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.client.failover import Failover
-from iotdb_cluster.client.logins import Login, Logins
+from iotdb_cluster.client.connections.failover import Failover
+from iotdb_cluster.client.connections.logins import Login, Logins
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.storage.columns.block_rows import divided_by_device
 from iotdb_cluster.storage.columns.blocks import Positions

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any, TypeVar
 
-from iotdb_cluster.client.failover import OVERLOAD_WAIT_SHARE, Address, Failover
-from iotdb_cluster.client.routes import RouteFinder, Routes
-from iotdb_cluster.client.statuses import check
+from iotdb_cluster.client.connections.failover import OVERLOAD_WAIT_SHARE, Address, Failover
+from iotdb_cluster.client.connections.routes import RouteFinder, Routes
+from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, RequestError, Unreachable
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from time import monotonic
 
-from iotdb_cluster.client.failover import Address
+from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.buckets import buckets_of

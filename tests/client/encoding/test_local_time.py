@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.client import local_time
 from iotdb_cluster.client.dbapi import connect
-from iotdb_cluster.client.local_time import local_time_zone
+from iotdb_cluster.client.encoding import local_time
+from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.local_times import utc_times, utc_times_in_order
 from iotdb_cluster.sql.times import timestamp_of

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from time import time_ns
 from typing import NamedTuple
 
-from iotdb_cluster.client.schema_lookup import SchemaLookup, parsed
+from iotdb_cluster.client.interactive.schema_lookup import SchemaLookup, parsed
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import statements as sql

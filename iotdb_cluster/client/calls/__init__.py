@@ -1,0 +1,1 @@
+"""The requests of a session, by their subject."""

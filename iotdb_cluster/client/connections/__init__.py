@@ -1,0 +1,1 @@
+"""Reaches a cluster: addresses, secrets, logins, failover, and the errors of its responses."""

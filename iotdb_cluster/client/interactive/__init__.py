@@ -1,0 +1,1 @@
+"""Helps people who type statements. The prompt and the console share this code."""
