@@ -106,6 +106,8 @@ def usual_signals() -> Iterator[None]:
 LONG_TIMEOUT_S = 900
 """When a test that starts processes, or a long one, is taken to hang."""
 
+PACKAGE_GROUPS = ("apps", "server", "cluster", "protocol", "storage")
+
 LONGEST_FIRST = (
     "test_moves.py",
     "test_membership.py",
@@ -132,8 +134,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def top_directory(item: pytest.Item) -> str:
-    """The directory right below `tests` that has a test."""
-    return item.path.relative_to(Path(__file__).parent).parts[0]
+    """The directory that has a test, right below `tests` or below one of the groups of packages."""
+    parts = item.path.relative_to(Path(__file__).parent).parts
+    return parts[1] if parts[0] in PACKAGE_GROUPS else parts[0]
 
 
 def shuffled_place(seed: int, item: pytest.Item) -> list[bytes]:
