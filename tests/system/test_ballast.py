@@ -34,6 +34,11 @@ def test_a_write_takes_only_what_it_needs(ballast):
     assert 3 * MIB - SLACK_BYTES == ballast.size()
 
 
+def test_a_write_that_exceeds_a_quota_gets_room_too(ballast):
+    assert "written" == ballast.with_room(failing(errno.EDQUOT))
+    assert 4 * MIB - SLACK_BYTES == ballast.size()
+
+
 def test_a_write_fails_once_the_ballast_is_used_up(ballast):
     with pytest.raises(OSError, match="refused"):
         ballast.with_room(failing(*[errno.ENOSPC] * 9))

@@ -18,6 +18,7 @@ from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPo
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.plans import DeletePlan
 from iotdb_cluster.types.schema import DataType
 from tests.storage.timeseries.timeseries_model import create, tablet
 from tests.storage.timeseries.world import DEVICES, NAMES, TIMES, World
@@ -101,6 +102,17 @@ class ScannedWorld(World):
 @pytest.mark.parametrize("seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(8, 120))])
 def test_scans_and_last_points_agree_with_the_model(seed):
     ScannedWorld(Random(seed)).run(steps=80)
+
+
+def test_a_deleted_value_in_the_last_row_of_a_file_does_not_return_from_statistics(bench_over):
+    bench = bench_over(statistics_rows=2)
+    bench.device("root.sg.d", kept=DataType.INT32, deleted=DataType.INT32)
+    values = DataType.INT32, [10, 20, 30]
+    bench.write(tablet("root.sg.d", {"kept": values, "deleted": values}, [1, 2, 3]))
+    bench.flush()
+    bench.write(DeletePlan(3, "root.sg.d.deleted"))
+    last_row = DeviceScan(["root.sg.d"], None, 3, 3, RowChoice.ALL)
+    assert [("root.sg.d", 3, {"kept": "30"})] == scanned_rows(bench.store, last_row, PageLimits(100, 1_000))
 
 
 @pytest.fixture

@@ -3,8 +3,10 @@
 import pytest
 
 from iotdb_cluster.errors import ChangeRunning
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.types.plans import DeleteStorageGroupPlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.schema import DataType
+from tests.storage.timeseries.aggregates import aggregated
 from tests.storage.timeseries.timeseries_model import create, read_all, tablet
 
 INT32, INT64, DOUBLE = DataType.INT32, DataType.INT64, DataType.DOUBLE
@@ -48,6 +50,16 @@ def test_a_compaction_leaves_files_that_fit_the_saved_schema(bench):
     assert "[(1, 2.0)]" == repr(read_all(bench.store, PATH))
     bench.reopen()
     assert "[(1, 2)]" == repr(read_all(bench.store, PATH))
+
+
+def test_an_aggregate_does_not_use_what_was_cached_before_the_widening(bench):
+    # Because of the neighbour, the first query caches that the file has no DOUBLE values of that name.
+    neighbour = "root.sg.e.v"
+    bench.write(create(neighbour, DOUBLE))
+    flush_points(bench, INT32, {1: 1, 2: 2})
+    assert [3] == aggregated(bench.store, {PATH: INT32, neighbour: DOUBLE}, {Function.SUM})[PATH, Function.SUM]
+    widen(bench, DOUBLE)
+    assert [3] == aggregated(bench.store, {PATH: DOUBLE, neighbour: DOUBLE}, {Function.SUM})[PATH, Function.SUM]
 
 
 def test_the_points_of_a_deleted_namesake_do_not_return(bench):

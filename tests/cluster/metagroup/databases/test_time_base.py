@@ -33,6 +33,11 @@ def test_no_error_within_a_day_of_running_brings_expiry_ahead_of_the_true_time(s
         assert base == read_all(TimeBase.read, "base", base.encode())
 
 
+def test_a_small_step_back_of_the_clock_does_not_lower_the_trusted_time():
+    base = RIGHT.after(0, BEGIN_MS - MINUTE_MS)
+    assert (BEGIN_MS - MINUTE_MS, BEGIN_MS) == (base.clock_ms, base.trusted_ms)
+
+
 def test_a_jump_that_lasts_is_followed_gradually_after_a_day():
     base = after_running(RIGHT.after(0, BEGIN_MS + 30 * DAY_MS), DAY_MS)
     delays = [after_running(base, days * DAY_MS).ahead_ms // DAY_MS for days in range(5)]
