@@ -18,7 +18,7 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import _SHARED_MAX, _shared_names, column_names
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
 from iotdb_cluster.types.formats import NEWEST_FORMAT
@@ -280,6 +280,34 @@ def test_a_damaged_file_is_left_as_it_is_and_others_are_merged(bench_over: Any) 
         bench.flush()
     assert bench.compact()  # merges what is newer than the damaged file
     assert before == bytes(bench.disk.files[damaged])
+
+
+def test_a_compaction_does_not_hide_damage_outside_the_checksums_of_parquet(bench_over: Any) -> None:
+    bench = bench_over(compact_at_tiers=2)
+    bench.device("root.sg.d", t=T)
+    # Each opening verifies the block with the footer, so the files must be longer than one block.
+    noise = np.random.default_rng(1).bytes(CHECK_BLOCK_BYTES)
+    for time in (1, 2):
+        bench.write(tablet("root.sg.d", {"t": (T, [noise])}, [time]))
+        bench.flush()
+    paths = bench.data_paths
+    # The first bytes name the format, and no reader of rows looks at them.
+    bench.disk.files[paths[0]][0] ^= 1
+    assert bench.compact()
+    assert paths == bench.data_paths
+    assert paths[0] == bench.store.damage.path
+
+
+def test_the_files_before_and_after_a_damaged_one_are_not_merged(bench_over: Any) -> None:
+    """The merged file would be the newest, so its old value would hide the correction in the damaged file."""
+    bench = bench_over(compact_at_tiers=2)
+    bench.device("root.sg.d", a=T)
+    for time, value in [(1, b"old"), (1, b"corrected"), (2, b"later")]:
+        bench.write(tablet("root.sg.d", {"a": (T, [value])}, [time]))
+        bench.flush()
+    _, correction, _ = bench.data_paths
+    bench.store.note_damage(correction.removeprefix(f"{DIRECTORY}/"), "a bad sector")
+    assert not bench.compact()
 
 
 def test_a_page_that_is_damaged_while_the_node_runs_is_noticed_when_it_is_read(bench: Any) -> None:

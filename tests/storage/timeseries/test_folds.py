@@ -1,5 +1,7 @@
 """A few late or deleted points do not make each flush rewrite their partition."""
 
+from dataclasses import replace
+
 import pytest
 
 from iotdb_cluster.storage.timeseries.jobs import choice
@@ -15,15 +17,19 @@ def rows(device, times):
     return tablet(device, {"s": (DataType.INT64, list(times))}, list(times))
 
 
+def compact_and_fold(bench):
+    while (job := bench.store.begin_compaction(may_fold=True)) is not None:
+        job.run()
+        job.finish()
+
+
 def rewrites_history(bench, *plans):
     """Write, flush and fold. True if the largest file was written again."""
     with bench.store_snapshot() as snapshot:
         largest = max((each.file for each in snapshot.files), key=lambda file: file.rows)
     bench.write(*plans)
     bench.flush()
-    while (job := bench.store.begin_compaction(may_fold=True)) is not None:
-        job.run()
-        job.finish()
+    compact_and_fold(bench)
     return bench.store.data_file(largest.directory_path) is None
 
 
@@ -69,3 +75,17 @@ def test_a_deleted_point_waits_for_the_sweep_which_no_restart_delays(plant, monk
     plant.reopen()
     assert [False, True] == [rewrites_history(plant) for _ in range(2)]
     assert 999 == len(read_all(plant.store, f"{FIRST}.s"))
+
+
+@pytest.mark.parametrize("compact_at_tiers", [pytest.param(2, id="merge"), pytest.param(4, id="fold")])
+def test_files_that_cross_a_new_border_do_not_bring_an_overwritten_point_back(bench_over, compact_at_tiers):
+    bench = bench_over(compact_at_tiers=compact_at_tiers)
+    bench.device(FIRST, s=DataType.TEXT)
+    for value, times in [(b"old", [1, 9]), (b"corrected", [1]), (b"later", [2, 9])]:
+        bench.write(tablet(FIRST, {"s": (DataType.TEXT, [value] * len(times))}, times))
+        bench.flush()
+    # A border appears at time 8. The partition after it has the first and the third file, but not the correction.
+    bench.settings = replace(bench.settings, partition_cells=1, partitions_per_day=86_400_000 // 8)
+    bench.reopen()
+    compact_and_fold(bench)
+    assert [(1, b"corrected"), (2, b"later"), (9, b"later")] == read_all(bench.store, f"{FIRST}.s")

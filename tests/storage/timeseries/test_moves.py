@@ -225,6 +225,22 @@ def test_later_writes_deletes_and_compactions_go_on_over_moved_files(source: Sid
     target.check()
 
 
+def test_moved_files_are_compacted_only_after_a_manifest_names_them() -> None:
+    """Otherwise a manifest would lose the merged file, because it does not have the database yet."""
+    source, target = Side("data/1"), Side("data/2")
+    source.write(SetStorageGroupPlan("root.a"), create("root.a.d.s", I))
+    for time in (1, 2):
+        source.write(tablet("root.a.d", {"s": (I, [time])}, [time]))
+        source.flush()
+    content = offered(source, "root.a")
+    pull(source, target, content)
+    target.enter(installing(content))
+    assert not target.compact()
+    target.flush()
+    assert target.compact()
+    assert [(1, 1), (2, 2)] == read_all(target.store, "root.a.d.s")
+
+
 def test_deletions_of_a_source_touch_nothing_else_at_the_target(source: Side, target: Side) -> None:
     content = offered(source, "root.a")
     assert all(deletion.path.startswith("root.a") for deletion in content.deletions)
