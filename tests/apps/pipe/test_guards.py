@@ -1,21 +1,29 @@
 """Refusals that only a rare race or mistake meets, and without which a pipe would lose points silently."""
 
 from itertools import product
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from iotdb_cluster.apps.pipe.resync import resync_of
+from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import PlanOutdated
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import GuardedExpiry
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ExpiryAllowed, PointsChanged
-from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
-from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
+from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeView
+from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted, PipeAdvanced, PipeLinked, Resync, StepId
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
-from iotdb_cluster.errors import DiskNearlyFull, OutOfTtl
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, OutOfTtl
+from iotdb_cluster.pending import drive
+from iotdb_cluster.server.requests.pipes.centre import _fenced_state
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
-from iotdb_cluster.types.backlog import Backlog, Span, within
-from iotdb_cluster.types.pipes import Database, PipeRefused
+from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span, within
+from iotdb_cluster.types.pipes import Database, PipeRefused, Sender
 from iotdb_cluster.types.series_ranges import RANGES_MAX, SeriesRanges
-from tests.apps.pipe.samples import INCOMING, NOTES, OPTIONS, ROWS, SOURCE
+from tests.apps.pipe.samples import INCOMING, NOTES, OPTIONS, OUTGOING, ROWS, SOURCE, TARGET
+
+NEXT_STEP = StepId(OUTGOING.name, OUTGOING.lease_id, OUTGOING.changes.round)
 
 
 def test_an_expiry_is_refused_if_a_late_point_came_after_it_was_planned():
@@ -61,3 +69,58 @@ def test_two_stations_cannot_share_a_name_at_the_centre():
 
     with pytest.raises(PipeRefused, match="has a pipe bonn with another target"):
         centre.after(PipeAccepted(namesake))
+
+
+@pytest.mark.parametrize("outdated", [{"lease_id": b"former"}, {"round": 8}], ids=["former sender", "late step"])
+def test_an_outdated_step_cannot_mark_times_as_sent(outdated):
+    pipes = Pipes((OUTGOING,))
+    all_sent = PipeAdvanced(NEXT_STEP, sent=OUTGOING.changes.taken)
+    assert () == pipes.after(all_sent).named("ulm").changes.taken
+
+    with pytest.raises(ChangeRunning, match="has made another step meanwhile, or has another sender"):
+        pipes.after(all_sent._replace(id=NEXT_STEP._replace(**outdated)))
+
+
+def test_no_delete_is_carried_to_a_replaced_target_until_it_has_been_compared():
+    pipes = Pipes((OUTGOING,))
+
+    same = pipes.after(PipeLinked(NEXT_STEP, Resync.ALL, TARGET.id, 18))
+    assert OUTGOING.link.protected_ranges == same.named("ulm").link.protected_ranges
+
+    replaced = pipes.after(PipeLinked(NEXT_STEP, Resync.ALL, b"target-2", 1))
+    assert (ALL_TIMES,) == replaced.named("ulm").link.protected_ranges
+
+
+def test_the_history_is_compared_again_when_a_series_is_no_longer_left_out():
+    pipes = Pipes((OUTGOING,))
+
+    still_left_out = pipes.after(PipeAdvanced(NEXT_STEP, left_out=OUTGOING.left_out))
+    assert OUTGOING.checks.taken == still_left_out.named("ulm").checks.taken
+
+    accepted = pipes.after(PipeAdvanced(NEXT_STEP, left_out=""))
+    assert (ALL_TIMES,) == accepted.named("ulm").checks.taken
+
+
+def test_an_old_copy_of_the_edge_may_not_overwrite_the_centre():
+    """The centre is one checkpoint ahead if a sender has ended between the two sides. More means a later edge."""
+
+    def resync_if_ahead_by(count):
+        checkpoint = OUTGOING.link.checkpoint + count
+        record = INCOMING._replace(name="ulm", source_created_ms=OUTGOING.created_ms, checkpoint=checkpoint)
+        return resync_of(OUTGOING, SOURCE, PipeView(TARGET, 0, None, record), may_adopt=False)
+
+    assert Resync.SINCE_CHECKPOINT is resync_if_ahead_by(1)
+    with pytest.raises(PipeRefused, match="this edge is a copy or has gone back in time"):
+        resync_if_ahead_by(2)
+
+
+def test_the_centre_takes_changes_only_with_the_latest_fencing_token():
+    state = MetaState(pipes=Pipes(incoming=(INCOMING,)))
+    call = Mock(state_with=AsyncMock(return_value=state))
+
+    def state_for(token):
+        return drive(_fenced_state(call, Sender(TARGET, token)), MonotonicClock())
+
+    assert state is state_for(INCOMING.fencing_token)
+    with pytest.raises(ChangeRunning, match="has another sender"):
+        state_for(b"former")
