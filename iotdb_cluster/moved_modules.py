@@ -85,6 +85,8 @@ MOVED_MODULES: Mapping[str, str] = {
     "server.node.memory": "server.node.host.memory",
     "server.node.missing_address": "server.node.host.missing_address",
     "server.node.logging": "server.node.host.logging",
+    "storage.logstore.remains": "storage.logstore.salvage",
+    "system.places": "system.fair_semaphore",
     "client.failover": "client.connections.failover",
     "client.logins": "client.connections.logins",
     "client.routes": "client.connections.routes",

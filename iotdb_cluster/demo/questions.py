@@ -11,7 +11,7 @@ from rich.table import Table
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.shell.chart import draw_in_terminal
 from iotdb_cluster.cli.tables import number_columns, titled_table
-from iotdb_cluster.client.encoding.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.stations import STATIONS, Site
 from iotdb_cluster.demo.writers import connect
@@ -131,7 +131,7 @@ def _answers(asked: list[Question]) -> Table:
     for each in asked:
         (row,) = each.answer
         value = f"{row[-1]:.1f}" if isinstance(row[-1], float) else str(row[-1])
-        when = time_text(int(row[0] or 0))[:16].replace("T", " ") if each.has_time else ""
+        when = format_timestamp(int(row[0] or 0))[:16].replace("T", " ") if each.has_time else ""
         table.add_row(each.site.station.name, each.text, value, when, each.verdict)
     return table
 
@@ -142,7 +142,7 @@ def _days(series: list[Question]) -> Table:
         table.add_column("day")
         table.add_column(each.site.station.name, justify="right")
     for rows in zip(*(each.answer for each in series), strict=True):
-        cells = ((time_text(int(day or 0))[:10], "-" if mean is None else f"{mean:.2f}") for day, mean in rows)
+        cells = ((format_timestamp(int(day or 0))[:10], "-" if mean is None else f"{mean:.2f}") for day, mean in rows)
         table.add_row(*(cell for pair in cells for cell in pair))
     table.add_row(*(cell for each in series for cell in ("result", each.verdict)))
     return table

@@ -174,7 +174,7 @@ def _offset(sign: str, hours: str, minutes: str) -> tzinfo:
     return timezone(-size if sign == "-" else size)
 
 
-def time_text(time: int, precision: Precision = Precision.MS) -> str:
+def time_literal(time: int, precision: Precision = Precision.MS) -> str:
     """A time for any statement: a number, or a date if it is before 1970, because INSERT takes no sign."""
     if time >= 0:
         return str(time)

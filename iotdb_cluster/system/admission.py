@@ -6,8 +6,8 @@ from collections.abc import Callable
 from math import inf
 
 from iotdb_cluster.errors import Overloaded
+from iotdb_cluster.system.fair_semaphore import POLL_S, FairSemaphore, Permit
 from iotdb_cluster.system.frame_budget import FrameBudget, Share
-from iotdb_cluster.system.places import LOOK_S, Place, Places
 
 SMALL_REQUEST_BYTES = 256 * 1024
 """A request up to this size needs no share of the budget."""
@@ -16,14 +16,14 @@ LIGHT_CPU_S = 0.02
 """A statement is heavy once it has used so much CPU time in one request."""
 
 LONG_S = 10.0
-"""After this time in its place, a statement moves to a place for long ones. So an INTO of hours blocks no dashboard."""
+"""After this time, a statement exchanges its permit for one for long work. So an INTO of hours blocks no dashboard."""
 
 WAIT_SHARE = 0.25
 """A request waits for at most this part of its timeout. The rest is for the work itself."""
 
 DELAYED_BYTES_PER_S = 10_000_000
 """While a flush is behind, a large request is slowed down to this rate at most. So a stuck flush refuses nothing."""
-FLUSH_LOOK_S = 0.02
+FLUSH_POLL_S = 0.02
 
 RECENT_S = 600.0
 """An overload is over when no request was refused for so long."""
@@ -35,13 +35,13 @@ class Admission:
     A connection has a thread of its own, so its handlers find its ticket by their thread.
     """
 
-    def __init__(self, *, budget_bytes: int = 1 << 60, place_count: int = 1 << 30, timeout_ms: int = 1 << 30) -> None:
+    def __init__(self, *, budget_bytes: int = 1 << 60, permit_count: int = 1 << 30, timeout_ms: int = 1 << 30) -> None:
         """By default, nothing waits."""
         self.budget = FrameBudget(budget_bytes)
-        self.client_places = Places(place_count)
-        self.peer_places = Places(place_count)
-        """A query keeps its place while another node reads for it. With shared places, two nodes could deadlock."""
-        self.long_places = Places(place_count)
+        self.client_permits = FairSemaphore(permit_count)
+        self.peer_permits = FairSemaphore(permit_count)
+        """A query keeps its permit while another node reads for it. With shared permits, two nodes could deadlock."""
+        self.long_permits = FairSemaphore(permit_count)
         self.timeout_ms = timeout_ms
         self.is_flush_behind: Callable[[], bool] = lambda: False
         """True while new points have filled their memory again before the running flush has ended."""
@@ -63,7 +63,7 @@ class Admission:
 
     @property
     def waiting_count(self) -> int:
-        return self.budget.waiting_count + self.client_places.waiting_count + self.peer_places.waiting_count
+        return self.budget.waiting_count + self.client_permits.waiting_count + self.peer_permits.waiting_count
 
     @property
     def recent_refusal_count(self) -> int:
@@ -89,10 +89,10 @@ class Ticket:
         self._admission = admission
         self._has_client_left = has_client_left
         self._share: Share | None = None
-        self._held_place: tuple[Places, Place] | None = None
+        self._held_permit: tuple[FairSemaphore, Permit] | None = None
         self._long_at_s = inf
         self._heavy_at_cpu_s: float | None = None
-        """The CPU time of the thread at which the request needs a place. None until its first check."""
+        """The CPU time of the thread at which the request needs a permit. None until its first check."""
         self._waited_s = 0.0
 
     def end_request(self) -> None:
@@ -100,7 +100,7 @@ class Ticket:
         if self._share is not None:
             self._admission.budget.release(self._share)
             self._share = None
-        self.free_place()
+        self.free_permit()
         self._waited_s = 0.0
 
     # -- memory
@@ -143,12 +143,12 @@ class Ticket:
         left_s = min(self._wait_limit_s(), size_bytes / DELAYED_BYTES_PER_S)
         ends_at_s = time.monotonic() + left_s
         while self._admission.is_flush_behind() and time.monotonic() < ends_at_s:
-            time.sleep(FLUSH_LOOK_S)
-            self._waited_s += FLUSH_LOOK_S
+            time.sleep(FLUSH_POLL_S)
+            self._waited_s += FLUSH_POLL_S
 
     # -- CPU time
 
-    def needs_place(self) -> bool:
+    def needs_permit(self) -> bool:
         """True if the request has become heavy since the first call of this method, and has not queued yet."""
         if self._heavy_at_cpu_s == inf:
             return False
@@ -157,7 +157,7 @@ class Ticket:
             self._heavy_at_cpu_s = cpu_s + LIGHT_CPU_S
         return cpu_s >= self._heavy_at_cpu_s
 
-    def take_place(
+    def take_permit(
         self,
         user: str | None,
         timeout_ms: float = inf,
@@ -165,17 +165,17 @@ class Ticket:
         has_begun: bool = False,
         check: Callable[[], None] = lambda: None,
     ) -> None:
-        """Wait for a place. `user` is None for another node, and `check` raises if the work was stopped.
+        """Wait for a permit. `user` is None for another node, and `check` raises if the work was stopped.
 
         Raises `Overloaded` if the time is over or the client has left. Work that `has_begun` cannot be repeated, so it
-        then goes on without a place.
+        then goes on without a permit.
         """
-        if self._held_place is not None:
+        if self._held_permit is not None:
             return
-        places = self._admission.peer_places if user is None else self._admission.client_places
+        permits = self._admission.peer_permits if user is None else self._admission.client_permits
         begun_at_s = time.monotonic()
-        # A request that has used up its time in the other queue still gets a place that is free.
-        ends_at_s = begun_at_s + max(LOOK_S, self._patience_s(timeout_ms))
+        # A request that has used up its time in the other queue still gets a permit that is free.
+        ends_at_s = begun_at_s + max(POLL_S, self._patience_s(timeout_ms))
 
         def gives_up() -> bool:
             check()
@@ -183,31 +183,31 @@ class Ticket:
                 self._refuse_if_client_left()
             return time.monotonic() >= ends_at_s
 
-        place = places.take(user or "", gives_up)
+        permit = permits.take(user or "", gives_up)
         self._waited_s += time.monotonic() - begun_at_s
-        if place is not None:
-            self._held_place = places, place
+        if permit is not None:
+            self._held_permit = permits, permit
             self._long_at_s = time.monotonic() + LONG_S
         elif not has_begun:
             raise self._admission.refusal(f"other heavy statements filled query_running_max_count {self._waited_text}")
         self._heavy_at_cpu_s = inf
 
     def move_if_long(self) -> None:
-        """Leave the place to others, if the request has had it for long and a place for long statements is free."""
-        if self._held_place is None or time.monotonic() < self._long_at_s:
+        """Leave the permit to others, if the request has had it for long and a permit for long statements is free."""
+        if self._held_permit is None or time.monotonic() < self._long_at_s:
             return
-        places, place = self._held_place
-        long_places = self._admission.long_places
-        if long_place := long_places.try_take(place.user):
-            places.free(place)
-            self._held_place = long_places, long_place
-        self._long_at_s = inf if long_place else time.monotonic() + LOOK_S
+        permits, permit = self._held_permit
+        long_permits = self._admission.long_permits
+        if long_permit := long_permits.try_take(permit.user):
+            permits.free(permit)
+            self._held_permit = long_permits, long_permit
+        self._long_at_s = inf if long_permit else time.monotonic() + POLL_S
 
-    def free_place(self) -> None:
-        if self._held_place is not None:
-            places, place = self._held_place
-            places.free(place)
-            self._held_place = None
+    def free_permit(self) -> None:
+        if self._held_permit is not None:
+            permits, permit = self._held_permit
+            permits.free(permit)
+            self._held_permit = None
         self._heavy_at_cpu_s = None
 
     def _wait_limit_s(self, timeout_ms: float = inf) -> float:

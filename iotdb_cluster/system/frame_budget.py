@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
 
-from iotdb_cluster.system.places import LOOK_S
+from iotdb_cluster.system.fair_semaphore import POLL_S
 
 STEP_BYTES = 1024 * 1024
 """A request reserves its memory in such steps while it arrives. So a length that is only announced holds little."""
@@ -67,7 +67,7 @@ class FrameBudget:
 
     def wait(self, share: Share, gives_up: Callable[[], bool]) -> bool:
         """Wait for the bytes that `try_grow` has asked for. False as soon as `gives_up` is true."""
-        while not share.granted.wait(LOOK_S):
+        while not share.granted.wait(POLL_S):
             if gives_up():
                 return False
         return True

@@ -12,7 +12,7 @@ from typer.testing import CliRunner, Result
 
 from iotdb_cluster.cli import main
 from iotdb_cluster.cli.shell.completion import SqlCompleter
-from iotdb_cluster.client.encoding.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from tests.nodes.rig import RunningNode, one_node
 
 Run = Callable[..., Result]
@@ -143,5 +143,5 @@ def test_a_chart_shows_the_clock_of_the_session(run: Run) -> None:
 
 
 def test_a_time_that_no_calendar_reaches_is_a_number() -> None:
-    assert [str(2**63 - 1), str(-(2**63))] == [time_text(2**63 - 1), time_text(-(2**63))]
-    assert "9999-12-30T23:59:59.999Z" == time_text(253_402_214_399_999)
+    assert [str(2**63 - 1), str(-(2**63))] == [format_timestamp(2**63 - 1), format_timestamp(-(2**63))]
+    assert "9999-12-30T23:59:59.999Z" == format_timestamp(253_402_214_399_999)

@@ -436,7 +436,7 @@ def test_types_labels_and_their_changes_reach_the_centre():
         assert described(sites.edge) == described(sites.centre)
         for change in ("log.day DROP unit", "press.bar UPSERT ALIAS=old", "press.psi UPSERT ALIAS=pressure"):
             sites.edge.sql(f"ALTER TIMESERIES {SOURCE}.{change}")
-        yield schemas.LOOK_S + 3
+        yield schemas.POLL_S + 3
 
     sites.play(story())
     assert described(sites.edge) == described(sites.centre)

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.errors import RequestError, SqlError, SqlTreeRefused
-from iotdb_cluster.sql.times import UNITS_NS, BadTime, duration_of, time_text, timestamp_of
+from iotdb_cluster.sql.times import UNITS_NS, BadTime, duration_of, time_literal, timestamp_of
 from iotdb_cluster.types.precision import GREATEST_TIME, Precision
 from tests.sql.reading import GRAMMARS, NOW_MS, ZONE, read
 
@@ -100,7 +100,7 @@ def test_the_first_and_the_last_day_are_times_in_every_zone(zone):
 
 @given(st.integers(min_value=-62_135_596_800_000, max_value=GREATEST_TIME))
 def test_the_text_of_a_time_is_that_time_where_no_sign_is_allowed(time):
-    assert time == read(f"INSERT INTO root.a(timestamp, s) VALUES({time_text(time)}, 1)").times[0]
+    assert time == read(f"INSERT INTO root.a(timestamp, s) VALUES({time_literal(time)}, 1)").times[0]
 
 
 # ---- durations
@@ -191,7 +191,7 @@ def test_a_date_that_nanoseconds_cannot_hold_is_refused():
 
 def test_the_text_of_an_early_time_has_all_its_digits():
     for precision in Precision:
-        assert -1 == timestamp_of(time_text(-1, precision), None, precision)
+        assert -1 == timestamp_of(time_literal(-1, precision), None, precision)
 
 
 def test_a_time_to_live_is_in_milliseconds_whatever_the_unit_of_times():

@@ -14,7 +14,7 @@ from iotdb_cluster.apps.backup.rescue.damaged_group import GroupRescue
 from iotdb_cluster.apps.backup.rescue.damaged_meta import RescuedMeta, rescue_meta
 from iotdb_cluster.apps.backup.rescue.directory import read_directory
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
-from iotdb_cluster.apps.backup.rescue.replicas import StoppedReplica, furthest_remains, meta_state_of, replicas_in
+from iotdb_cluster.apps.backup.rescue.replicas import StoppedReplica, furthest_log, meta_state_of, replicas_in
 from iotdb_cluster.apps.backup.rescue.store_copy import ReplayedGroup, StoreCopy, link_files
 from iotdb_cluster.apps.backup.sources import Work
 from iotdb_cluster.apps.backup.stopped_databases import with_all_databases, with_databases_of_groups
@@ -47,7 +47,7 @@ class StoppedNodes:
         self.findings = RescueFindings(say)
         self._directories = [read_directory(path, self.findings) for path in directories]
         self._replicas = replicas_in(self._directories, self.findings)
-        groups = {group for each in self._directories for group in each.remains}
+        groups = {group for each in self._directories for group in each.salvaged}
         self._meta = self._read_meta() if META_GROUP in groups else RescuedMeta(MetaState())
         self.state = self._meta.state
         if not self.state.is_bootstrapped:
@@ -66,7 +66,7 @@ class StoppedNodes:
     def _read_meta(self) -> RescuedMeta:
         if replicas := self._replicas.pop(META_GROUP, None):
             return RescuedMeta(meta_state_of(replicas[0]))
-        directory, _ = furthest_remains(self._directories, META_GROUP)
+        directory, _ = furthest_log(self._directories, META_GROUP)
         return rescue_meta(directory, self.findings)
 
     def _best_of(self, group: GroupId) -> ReplayedGroup | None:
@@ -74,13 +74,13 @@ class StoppedNodes:
         if undamaged := next(self._readable(group), None):
             self._note_newer_damaged(group, undamaged)
             return undamaged
-        directory, last = furthest_remains(self._directories, group)
-        is_empty = last == BEFORE_FIRST and not directory.remains[group].may_lack_end
+        directory, last = furthest_log(self._directories, group)
+        is_empty = last == BEFORE_FIRST and not directory.salvaged[group].may_lack_end
         return None if is_empty else self._rescue(group)
 
     def _note_newer_damaged(self, group: GroupId, taken: ReplayedGroup) -> None:
         """A damaged replica may have the only copy of the last writes."""
-        directory, last = furthest_remains(self._directories, group)
+        directory, last = furthest_log(self._directories, group)
         if last > max(taken.manifest.covered, BOOTSTRAP_ID) and self.findings.has_damage_in(directory.disk.root):
             self.findings.note_uncertain(
                 f"the damaged {directory.disk.root} has later entries of data group {group} than the replica that is "
@@ -210,6 +210,6 @@ class StoppedNodes:
 
     def _rescue(self, group: GroupId) -> ReplayedGroup:
         if group not in self._rescued:
-            directory, _ = furthest_remains(self._directories, group)
+            directory, _ = furthest_log(self._directories, group)
             self._rescued[group] = GroupRescue(directory, group, self._meta, self._scratch, self.findings).run()
         return self._rescued[group]

@@ -17,7 +17,7 @@ from iotdb_cluster.apps.mqtt.placement import Placement
 from iotdb_cluster.apps.mqtt.remarks import series_text
 from iotdb_cluster.apps.mqtt.sinks import Stored
 from iotdb_cluster.apps.mqtt.values import Point, points_of, type_of
-from iotdb_cluster.client.encoding.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError, PathExists, RequestError, StatusCode
 from iotdb_cluster.sql.names import path_text
@@ -116,7 +116,7 @@ class PrintingSink:
 
     def _text_of(self, point: Point) -> str:
         value = point.value[:200] if isinstance(point.value, str) else str(point.value).lower()
-        time = time_text(point.time, self._mapping.zone, self.precision)
+        time = format_timestamp(point.time, self._mapping.zone, self.precision)
         data_type = self._types[series_path(point.device, point.name)]
         return f"{series_text(point.device, point.name)}  {time}  {data_type.name}  {value}"
 

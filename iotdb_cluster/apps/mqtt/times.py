@@ -13,7 +13,7 @@ from iotdb_cluster.apps.import_export.importer.cells.times import EXCEL, UNITS, 
 from iotdb_cluster.apps.import_export.importer.layout import shown
 from iotdb_cluster.apps.mqtt.message import Message
 from iotdb_cluster.apps.mqtt.remarks import About, Remarks
-from iotdb_cluster.client.encoding.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
@@ -133,7 +133,7 @@ class TimeCheck:
         is_far_ahead = is_ahead & (times > arrivals + _FAR_AHEAD_S * per_second)
         is_wrong = (times < _FIRST_LIKELY_S * per_second) | is_far_ahead
         for row in np.flatnonzero(is_stated & (is_wrong | is_ahead)).tolist():
-            time = time_text(int(times[row]), UTC, self._precision)
+            time = format_timestamp(int(times[row]), UTC, self._precision)
             if is_wrong[row]:
                 advice = "set the clock of the device, or pass --any-time if such times are right"
                 yield row, About.WRONG_TIME, f"the time {time} is unlikely, {_GETS_ARRIVAL}; {advice}"

@@ -14,9 +14,9 @@ from iotdb_cluster.types.pipes import PipeSchema
 from iotdb_cluster.types.schema import DataType, Measurement
 from iotdb_cluster.types.widening import as_copy, former_types, widened_to
 
-LOOK_S = 60.0
+POLL_S = 60.0
 """No version tells of changed tags, attributes and aliases. So the whole schema is compared this often."""
-_LOOK_SHARE = 0.02
+_POLL_SHARE = 0.02
 """With very many series, it is compared so seldom that this takes at most such a share of the time."""
 
 ASK_AGAIN_S = 600.0
@@ -46,7 +46,7 @@ class SchemaCopy:
     _at_edge: PipeSchema = field(default_factory=PipeSchema)
     _at_centre: PipeSchema | None = None
     _version: int | None = None
-    _look_at_s: float = 0.0
+    _poll_at_s: float = 0.0
     _declined: set[tuple[str, Measurement]] = field(default_factory=set)
     """What the centre has not done when it was asked. It is asked again after a change of its schema, or later."""
     _ask_again_at_s: float = 0.0
@@ -63,14 +63,14 @@ class SchemaCopy:
         now_s = self._edge.pace.timer.now_s
         version = self._edge.version()
         begun_s = now_s()
-        if version == self._version and begun_s < self._look_at_s:
+        if version == self._version and begun_s < self._poll_at_s:
             return
         before = self._at_edge
         is_first = self._version is None
         # If one of the following calls fails, the next refresh must look at both sides again.
         self.forget()
         self._at_edge = self._edge.schema(before)
-        self._look_at_s = now_s() + max(LOOK_S, (now_s() - begun_s) / _LOOK_SHARE)
+        self._poll_at_s = now_s() + max(POLL_S, (now_s() - begun_s) / _POLL_SHARE)
         if is_first or self._at_edge is not before or self.left_out:
             self._update_centre(fencing_token, is_first=is_first)
         self._version = version

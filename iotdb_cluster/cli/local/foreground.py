@@ -9,7 +9,7 @@ from pathlib import Path
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
 def run_local(node_count: int, directory: Path, client_port: int | None, *, with_tls: bool = False) -> None:
@@ -48,6 +48,6 @@ def run_local(node_count: int, directory: Path, client_port: int | None, *, with
                 if not node.is_running and node.name not in dead:
                     dead.add(node.name)
                     print(f"{node.name} (pid {node.pid}) has exited", file=sys.stderr, flush=True)
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
     finally:
         cluster.stop()

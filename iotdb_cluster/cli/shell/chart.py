@@ -11,7 +11,7 @@ from rich.text import Text
 
 from iotdb_cluster.cli.shell.outages import first_after_outages
 from iotdb_cluster.cli.text import short_names
-from iotdb_cluster.client.encoding.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.result import Result, import_optional
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.types.precision import Precision
@@ -68,7 +68,7 @@ def draw_in_terminal(curves: list[Curve], width: int, height: int = HEIGHT, zone
     ticks = [int(low + (high - low) * share // TICKS) for share in range(TICKS + 1)]
     # Of 2024-02-01T10:00:00.000+01:00, the date or the time with month and day.
     shown = slice(0, 10) if high - low >= TICKS * precision.per_day else slice(5, 19)
-    labels = [time_text(tick, zone, precision)[shown].replace("T", " ") for tick in ticks]
+    labels = [format_timestamp(tick, zone, precision)[shown].replace("T", " ") for tick in ticks]
     figure.ruler("x").ticks(ticks, labels)
     return Text("\n").join([_legend([label for label, _, _ in curves]), Text.from_ansi(str(figure.build()))])
 

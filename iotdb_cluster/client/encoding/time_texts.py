@@ -13,7 +13,8 @@ _FIRST_S, _END_S = (
 """Times in this range have a year of four digits in every zone."""
 
 
-def time_text(time: int, zone: tzinfo = UTC, precision: Precision = Precision.MS) -> str:
+def format_timestamp(time: int, zone: tzinfo = UTC, precision: Precision = Precision.MS) -> str:
+    """One timestamp as `time_texts` shows it."""
     return str(time_texts(pa.array([time]).cast(pa.timestamp(precision.value, zone)))[0])
 
 

@@ -9,7 +9,7 @@ from typing import Self
 from iotdb_cluster.errors import OutcomeUnknown, TlsFailed, Unreachable
 from iotdb_cluster.protocol.network.dialer import dial
 from iotdb_cluster.protocol.rpc.patience import Patience
-from iotdb_cluster.protocol.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, LOOK_S, PlainAnswer, Stream
+from iotdb_cluster.protocol.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, POLL_S, PlainAnswer, Stream
 from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.types.identity import address_text
@@ -181,9 +181,9 @@ class Channel:
                     raise self._broken("does not answer any more")
                 asked_at_s = time.monotonic()
                 continue
-            look_at_s = min(time.monotonic() + LOOK_S, ask_at_s if may_ask else patience.ends_at_s)
+            poll_at_s = min(time.monotonic() + POLL_S, ask_at_s if may_ask else patience.ends_at_s)
             try:
-                return self._take(FIRST_READ_BYTES, look_at_s)
+                return self._take(FIRST_READ_BYTES, poll_at_s)
             except BlockingIOError:
                 before, unacknowledged = unacknowledged, self._stream.unacknowledged_bytes()
                 patience.count(max(0, before - unacknowledged))

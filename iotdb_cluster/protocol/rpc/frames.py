@@ -12,8 +12,8 @@ from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.protocol.wire.scanner import MessageScanner
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES, Ticket
+from iotdb_cluster.system.fair_semaphore import POLL_S
 from iotdb_cluster.system.frame_budget import STEP_BYTES
-from iotdb_cluster.system.places import LOOK_S
 from iotdb_cluster.types.sizes import MIB
 
 FIRST_READ_MAX_BYTES = 256 * 1024
@@ -94,7 +94,7 @@ class _BudgetedReceiver:
             self._patience.restart()
         while not self._patience.is_over:
             try:
-                received = self._stream.receive(self._room_bytes, monotonic() + LOOK_S, expects_all=expects_all)
+                received = self._stream.receive(self._room_bytes, monotonic() + POLL_S, expects_all=expects_all)
             except BlockingIOError:
                 self._ticket.check_sender()
             else:

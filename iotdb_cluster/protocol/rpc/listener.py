@@ -41,7 +41,7 @@ SHORTAGE_LOG_S = 60.0
 PORT_WAIT_S = 75.0
 """How long a start waits for a port that an outgoing connection uses."""
 
-PORT_LOOK_S = 0.5
+PORT_POLL_S = 0.5
 """The pause between two attempts to bind such a port."""
 
 RESERVE = "'sysctl -w net.ipv4.ip_local_reserved_ports={port}' keeps it for this node"
@@ -235,7 +235,7 @@ def _bind(listener: socket.socket, where: Any, service: str) -> None:
                 waits_s=PORT_WAIT_S,
                 advice=RESERVE.format(port=where[1]),
             )
-        time.sleep(PORT_LOOK_S)
+        time.sleep(PORT_POLL_S)
 
 
 def is_outgoing(port: int) -> bool:

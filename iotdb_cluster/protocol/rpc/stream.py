@@ -30,8 +30,8 @@ JOIN_BYTES = 64 * 1024
 AT_ONCE = 0.0
 """A deadline that is always over."""
 
-LOOK_S = 1.0
-"""A thread that waits for a slow transfer looks this often whether it has made progress."""
+POLL_S = 1.0
+"""A thread that waits for a slow transfer checks this often whether it has made progress."""
 
 RECORD_BYTES = 16 * 1024
 """The most that TLS puts into one record."""
@@ -129,9 +129,9 @@ class Stream:
         call takes whatever is free.
         """
         while rest:
-            look_at_s = min(patience.ends_at_s, time.monotonic() + LOOK_S)
+            poll_at_s = min(patience.ends_at_s, time.monotonic() + POLL_S)
             try:
-                sent = self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, look_at_s))
+                sent = self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, poll_at_s))
             except BlockingIOError:
                 if patience.is_over:
                     raise

@@ -12,14 +12,14 @@ from iotdb_cluster.types.identity import Node
 
 log = structlog.get_logger()
 
-LOOK_S = 1.0
+POLL_S = 1.0
 RETRY_S = 60.0
 
 
 def keep_members_file(data_dir: Path, cluster: ClusterView, is_stopping: threading.Event) -> None:
     """Runs in a thread of its own until the node stops."""
     written: tuple[Node, ...] = ()
-    while not is_stopping.wait(LOOK_S):
+    while not is_stopping.wait(POLL_S):
         # After a start, the node passes through earlier lists while it applies its log.
         if cluster.member is None or not cluster.member.is_up_to_date:
             continue

@@ -175,7 +175,7 @@ class NodeProcess:
         context.large_queries = LargeQueries(read_memory)
         context.admission = Admission(
             budget_bytes=settings.request_memory_limit_mb * MIB,
-            place_count=settings.query_running_max_count,
+            permit_count=settings.query_running_max_count,
             timeout_ms=settings.query_timeout_ms,
         )
         context.admission.is_flush_behind = self._is_flush_behind

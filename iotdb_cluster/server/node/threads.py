@@ -21,7 +21,7 @@ TURNS_MAX = 2
 The answer of a follower often arrives while the leader syncs its log. The second turn then commits the entry.
 """
 
-SIGNAL_LOOK_S = 1.0
+SIGNAL_POLL_S = 1.0
 """How late the main thread may notice a signal that another thread received."""
 
 
@@ -193,7 +193,7 @@ class Shutdown:
         while True:
             # Only this thread runs signal handlers, and it does not wake when another thread receives the signal.
             with suppress(queue.Empty):
-                exit_status, reason, show = self._reasons.get(timeout=SIGNAL_LOOK_S)
+                exit_status, reason, show = self._reasons.get(timeout=SIGNAL_POLL_S)
                 log.info("node_ends", reason=reason, exit_status=exit_status)
                 show(reason)
                 return exit_status

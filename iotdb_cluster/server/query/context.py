@@ -124,7 +124,7 @@ class QueryContext:
         self.deadline = Deadline.after(self.clock, self._timeout_ms)
 
     def take_turns(self, admission: Admission, user: str | None, *, is_heavy: bool = False) -> None:
-        """Make each call wait for a place as soon as it turns out to be heavy. `user` is None for another node."""
+        """Make each call wait for a permit as soon as it turns out to be heavy. `user` is None for another node."""
         self._admission = admission
         self._user = user
         self._wait_if_heavy(is_known=is_heavy)
@@ -156,8 +156,8 @@ class QueryContext:
         if ticket is None:
             return
         ticket.move_if_long()
-        if is_known or ticket.needs_place():
-            ticket.take_place(self._user, self.left_ms, has_begun=self.has_begun, check=self._check_end)
+        if is_known or ticket.needs_permit():
+            ticket.take_permit(self._user, self.left_ms, has_begun=self.has_begun, check=self._check_end)
 
     def _check_end(self) -> None:
         now_ms = self.clock.now_ms()

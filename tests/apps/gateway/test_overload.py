@@ -52,12 +52,12 @@ def test_a_request_that_gets_no_thread_in_time_is_refused(busy_node, monkeypatch
 
 def test_the_refusal_of_an_overloaded_node_is_503(busy_node):
     rows = ", ".join(f"({time}, 1)" for time in range(1_500))
-    place = busy_node.admission.client_places.take("other", lambda: False)
+    permit = busy_node.admission.client_permits.take("other", lambda: False)
     try:
         with gateway([busy_node.client_address], query_timeout_ms=3_000) as http:
             answer = http.post("/rest/v2/nonQuery", {"sql": f"INSERT INTO root.busy.e(time, s) VALUES {rows}"})
     finally:
-        busy_node.admission.client_places.free(place)
+        busy_node.admission.client_permits.free(permit)
     assert (503, True) == (answer.status, "the node is overloaded" in answer.json["message"])
 
 

@@ -138,16 +138,16 @@ def test_one_user_cannot_take_all_uploads(node: RunningNode, session: Session, d
             assert 200 == http.ask("DELETE", path, b"", headers, {}).status
 
 
-def test_one_user_cannot_take_all_places_for_imports() -> None:
-    places = imports.Places()
+def test_one_user_cannot_fill_the_queue_of_imports() -> None:
+    queue = imports.ImportQueue()
     users = ["anna", "anna", "anna", "root", "root"]
-    assert [True, True, False, True, False] == [places.take(user, 0) for user in users]
-    places.release("anna")
-    assert places.take("root", 0)
-    with places.request_of("anna"), places.request_of("anna"), places.request_of("anna"):
-        with places.request_of("anna"), places.request_of("root"), pytest.raises(Busy, match="4 other imports"):
-            places.request_of("anna").__enter__()
-        with places.request_of("anna"):
+    assert [True, True, False, True, False] == [queue.take(user, 0) for user in users]
+    queue.release("anna")
+    assert queue.take("root", 0)
+    with queue.request_of("anna"), queue.request_of("anna"), queue.request_of("anna"):
+        with queue.request_of("anna"), queue.request_of("root"), pytest.raises(Busy, match="4 other imports"):
+            queue.request_of("anna").__enter__()
+        with queue.request_of("anna"):
             pass
 
 

@@ -32,7 +32,7 @@ def short_limits(monkeypatch):
     monkeypatch.setattr(failover, "ATTEMPT_TIMEOUT_MS", 1_000)
     monkeypatch.setattr(failover, "FIRST_CONTACT_S", 0.12)
     for module in (channel, stream):
-        monkeypatch.setattr(module, "LOOK_S", 0.05)
+        monkeypatch.setattr(module, "POLL_S", 0.05)
 
 
 def test_a_write_goes_to_another_node_if_its_node_has_closed_the_connection():

@@ -14,8 +14,8 @@ from iotdb_cluster.server.query import context
 from iotdb_cluster.server.requests.into import select_into
 from iotdb_cluster.server.requests.statements import heavy_statements
 from iotdb_cluster.system import admission
+from iotdb_cluster.system.fair_semaphore import FairSemaphore
 from iotdb_cluster.system.frame_budget import Share
-from iotdb_cluster.system.places import Places
 from tests.nodes.current_client import DOUBLE, IDL, V1, current_session
 from tests.nodes.rig import one_node, wait_for
 
@@ -57,14 +57,14 @@ def all_heavy(monkeypatch):
 
 @contextmanager
 def occupied(node):
-    """Other work has the only place and all memory for large requests."""
-    place = node.admission.client_places.take("other", lambda: False)
+    """Other work has the only permit and all memory for large requests."""
+    permit = node.admission.client_permits.take("other", lambda: False)
     share = Share()
     assert node.admission.budget.try_grow(share, 1 << 30)
     try:
         yield
     finally:
-        node.admission.client_places.free(place)
+        node.admission.client_permits.free(permit)
         node.admission.budget.release(share)
 
 
@@ -98,9 +98,9 @@ def test_a_query_becomes_heavy_by_its_cpu_time(node):
         assert TRY_AGAIN == client.run(ENDLESS).status.code
 
 
-def test_a_long_query_leaves_its_place_to_others_while_there_is_one_for_long_ones(node, root, all_heavy, monkeypatch):
+def test_a_long_query_leaves_its_permit_to_others_while_there_is_one_for_long_ones(node, root, all_heavy, monkeypatch):
     monkeypatch.setattr(admission, "LONG_S", 0.0)
-    usual, long = node.admission.client_places, node.admission.long_places
+    usual, long = node.admission.client_permits, node.admission.long_permits
     with current_session(node) as first, current_session(node) as second:
         send(first, ENDLESS)
         wait_for(lambda: not long.has_room("root"), "the first query has moved")
@@ -109,7 +109,7 @@ def test_a_long_query_leaves_its_place_to_others_while_there_is_one_for_long_one
         wait_for(lambda: not usual.has_room("root"), "the second query runs")
         with current_session(node, configuration=IMPATIENT) as third:
             assert TRY_AGAIN == third.run(SELECT).status.code
-    wait_for(lambda: usual.has_room("root") and long.has_room("root"), "both places are free")
+    wait_for(lambda: usual.has_room("root") and long.has_room("root"), "both permits are free")
 
 
 def test_a_read_that_one_member_refuses_goes_to_the_next(trio, all_heavy):
@@ -117,7 +117,7 @@ def test_a_read_that_one_member_refuses_goes_to_the_next(trio, all_heavy):
         assert 200 == client.run(insert_of("d", ROWS)).status.code
     refusals = 0
     for busy in trio:
-        with patch.multiple(busy.admission, peer_places=Places(0), timeout_ms=40, _refusal_count=0):
+        with patch.multiple(busy.admission, peer_permits=FairSemaphore(0), timeout_ms=40, _refusal_count=0):
             for asked in trio:
                 with current_session(asked) as client:
                     assert [[ROWS]] == client.rows("SELECT count(s) FROM root.busy.d")
@@ -127,16 +127,16 @@ def test_a_read_that_one_member_refuses_goes_to_the_next(trio, all_heavy):
 
 @contextmanager
 def refusing_at(refused_number):
-    """Each check of a query asks for a place, on every node. The one with this number is refused, if it may be."""
+    """Each check of a query asks for a permit, on every node. The one with this number is refused, if it may be."""
     numbers = count()
     refusals = []
 
-    def take_place(ticket, user, *_, has_begun=False, **__):
+    def take_permit(ticket, user, *_, has_begun=False, **__):
         if not has_begun and next(numbers) == refused_number:
             refusals.append(user)
-            raise Overloaded.because("the test has taken all places")
+            raise Overloaded.because("the test has taken all permits")
 
-    with patch.multiple(admission.Ticket, needs_place=lambda ticket: True, take_place=take_place):
+    with patch.multiple(admission.Ticket, needs_permit=lambda ticket: True, take_permit=take_permit):
         yield refusals
 
 
@@ -179,7 +179,7 @@ def test_a_refusal_at_any_check_gives_no_partial_result_and_keeps_nothing_open(t
 @pytest.mark.slow
 def test_an_into_that_has_begun_asks_overloaded_members_again(trio, halls, all_heavy, monkeypatch):
     write = select_into.SelectInto.write
-    take = Places.take
+    take = FairSemaphore.take
     refusals = []
     due_refusals = []
 
@@ -187,15 +187,15 @@ def test_an_into_that_has_begun_asks_overloaded_members_again(trio, halls, all_h
         due_refusals[:] = ["one member", "the other member"]
         return await write(*arguments)
 
-    def take_unless_overloaded(places, user, gives_up):
+    def take_unless_overloaded(permits, user, gives_up):
         if user or not due_refusals:
-            return take(places, user, gives_up)
+            return take(permits, user, gives_up)
         refusals.append(due_refusals.pop())
         return None
 
     monkeypatch.setattr(select_into.SelectInto, "write", write_and_overload)
     monkeypatch.setattr(select_into, "PAGE_ROWS", 1)
-    monkeypatch.setattr(Places, "take", take_unless_overloaded)
+    monkeypatch.setattr(FairSemaphore, "take", take_unless_overloaded)
     for number, client in enumerate(halls):
         due_refusals.clear()
         client.rows(f"SELECT s + 1 INTO root.copies.n{number}.${{2}}(s) FROM root.hall.* ALIGN BY DEVICE")

@@ -63,7 +63,7 @@ def connection_with_its_own_port(address: tuple[str, int]) -> socket.socket:
 
 
 def test_a_port_that_an_outgoing_connection_has_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listener, "PORT_LOOK_S", 0.01)
+    monkeypatch.setattr(listener, "PORT_POLL_S", 0.01)
     with serving() as peer, capture_logs() as logged:
         connection = connection_with_its_own_port(peer.address)
         port = connection.getsockname()[1]

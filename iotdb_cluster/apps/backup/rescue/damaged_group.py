@@ -33,7 +33,7 @@ class GroupRescue:
     ) -> None:
         self._source = source
         self._header = NodeId(group)
-        self._log = source.remains[group]
+        self._log = source.salvaged[group]
         self._meta = meta
         self._scratch = scratch
         self._findings = findings

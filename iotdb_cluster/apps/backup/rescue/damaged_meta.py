@@ -43,7 +43,7 @@ class RescuedMeta(NamedTuple):
 
 def rescue_meta(directory: NodeDirectory, findings: RescueFindings) -> RescuedMeta:
     """Apply the entries that are left to the snapshot, or to an empty cluster if that is lost, too."""
-    log = directory.remains[META_GROUP]
+    log = directory.salvaged[META_GROUP]
     image = None
     try:
         image = stored_image(MetaSnapshotFile(directory.disk))
@@ -75,7 +75,7 @@ def rescue_meta(directory: NodeDirectory, findings: RescueFindings) -> RescuedMe
 
 def _empty_cluster(directory: NodeDirectory, findings: RescueFindings) -> MetaState:
     """A cluster with a node for each data group of the directory. A backup needs one, but no restore uses its nodes."""
-    nodes = [Node("unknown", 1, NodeId(group), 1) for group in directory.remains if group != META_GROUP]
+    nodes = [Node("unknown", 1, NodeId(group), 1) for group in directory.salvaged if group != META_GROUP]
     if not nodes:
         raise CommandRefused(f"{directory.disk.root} has no data file, and no write is left in its log")
     table = PartitionTable.initial(nodes, replica_num=1)
@@ -86,7 +86,7 @@ def _empty_cluster(directory: NodeDirectory, findings: RescueFindings) -> MetaSt
 
 def _precision(directory: NodeDirectory, findings: RescueFindings) -> Precision:
     """The unit of time, which each data file names. Without one, it is the coarsest that suits the logged writes."""
-    logs = {group: log for group, log in directory.remains.items() if group != META_GROUP}
+    logs = {group: log for group, log in directory.salvaged.items() if group != META_GROUP}
     for store in map(store_directory, map(NodeId, logs)):
         for path in data_files_in(directory.disk, store):
             # A damaged file is reported with its group.

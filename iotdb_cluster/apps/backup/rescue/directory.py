@@ -12,7 +12,7 @@ from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, decode_identity
 from iotdb_cluster.storage.logstore.journal_reader import read_journal
-from iotdb_cluster.storage.logstore.remains import LogRemains, read_remains
+from iotdb_cluster.storage.logstore.salvage import SalvagedLog, salvage_logs
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
@@ -25,7 +25,7 @@ class NodeDirectory:
     """None if it is damaged."""
     whole_logs: Mapping[GroupId, RecoveredGroup]
     """The replicas of the node. It is empty if the log is damaged."""
-    remains: Mapping[GroupId, LogRemains]
+    salvaged: Mapping[GroupId, SalvagedLog]
     """What the log has of each replica, whether it is damaged or not."""
 
     @property
@@ -50,10 +50,10 @@ def read_directory(path: Path, findings: RescueFindings) -> NodeDirectory:
         logs = _whole_logs(disk, identity)
     except Corruption as damage:
         findings.note_damage(path, damage)
-        without_entries = dict.fromkeys([META_GROUP, *_stored_groups(disk)], LogRemains())
-        return NodeDirectory(disk, identity, {}, without_entries | read_remains(disk, "raft", damage))
-    remains = {group: LogRemains(log.snapshot, log.entries, may_lack_end=False) for group, log in logs.items()}
-    return NodeDirectory(disk, identity, logs, remains)
+        without_entries = dict.fromkeys([META_GROUP, *_stored_groups(disk)], SalvagedLog())
+        return NodeDirectory(disk, identity, {}, without_entries | salvage_logs(disk, "raft", damage))
+    salvaged = {group: SalvagedLog(log.snapshot, log.entries, may_lack_end=False) for group, log in logs.items()}
+    return NodeDirectory(disk, identity, logs, salvaged)
 
 
 def _stored_groups(disk: RealDisk) -> list[GroupId]:

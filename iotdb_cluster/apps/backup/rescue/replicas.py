@@ -102,17 +102,17 @@ def covered_entry(disk: RealDisk, group: GroupId, dropped: EntryId) -> EntryId:
     return covered
 
 
-def furthest_remains(directories: Sequence[NodeDirectory], group: GroupId) -> tuple[NodeDirectory, EntryId]:
+def furthest_log(directories: Sequence[NodeDirectory], group: GroupId) -> tuple[NodeDirectory, EntryId]:
     """The directory that has the latest entry of a group, damaged or not, and that entry. One must have the group."""
 
     def last_entry(directory: NodeDirectory) -> EntryId:
-        last = directory.remains[group].last
+        last = directory.salvaged[group].last
         # Without a readable manifest or snapshot, only the log counts.
         with suppress(Corruption):
             last = max(last, covered_entry(directory.disk, group, BEFORE_FIRST))
         return last
 
-    return max(((each, last_entry(each)) for each in directories if group in each.remains), key=lambda pair: pair[1])
+    return max(((each, last_entry(each)) for each in directories if group in each.salvaged), key=lambda pair: pair[1])
 
 
 def meta_state_of(replica: StoppedReplica) -> MetaState:

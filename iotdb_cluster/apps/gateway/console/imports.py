@@ -39,7 +39,7 @@ CPU_S_PER_MB = 20
 CPU_MAX_S = 3_600
 
 
-class Places:
+class ImportQueue:
     """Decides which imports run, so that one user cannot keep all others waiting. Any thread may use it."""
 
     def __init__(self, count: int = IMPORTS_AT_ONCE) -> None:
@@ -62,7 +62,7 @@ class Places:
                 self._requests -= Counter([user])
 
     def take(self, user: str, timeout_s: float) -> bool:
-        """Wait for a place. After True, the caller must `release` it."""
+        """Wait for a permit. After True, the caller must `release` it."""
 
         def has_room() -> bool:
             return self._running.total() < self._count and self._running[user] < IMPORTS_OF_USER_AT_ONCE
@@ -84,7 +84,7 @@ class Imports:
 
     def __init__(self, uploads: Uploads) -> None:
         self._uploads = uploads
-        self._places = Places(max(1, min(IMPORTS_AT_ONCE, read_memory().nominal_mb // MACHINE_MB_PER_IMPORT)))
+        self._queue = ImportQueue(max(1, min(IMPORTS_AT_ONCE, read_memory().nominal_mb // MACHINE_MB_PER_IMPORT)))
 
     def run(self, call: Call) -> Response:
         """POST `/api/uploads/{id}/import?dry_run=&skip_bad=`, with the importer's options as JSON.
@@ -102,18 +102,18 @@ class Imports:
         return StreamedResponse(call.gateway, self._lines(upload, _task_of(call, upload)), "application/jsonl")
 
     def _lines(self, upload: Upload, task: ImportTask) -> Generator[bytes, None, None]:
-        with self._places.request_of(task.user), closing(self._events(task)) as events:
+        with self._queue.request_of(task.user), closing(self._events(task)) as events:
             for event in events:
                 upload.used_at_s = time.monotonic()
                 yield json.dumps(event).encode() + b"\n"
 
     def _events(self, task: ImportTask) -> Generator[Event, None, None]:
-        while not self._places.take(task.user, PROGRESS_S):
+        while not self._queue.take(task.user, PROGRESS_S):
             yield {"step": "waiting"}
         try:
             yield from events_of(task)
         finally:
-            self._places.release(task.user)
+            self._queue.release(task.user)
 
 
 def _task_of(call: Call, upload: Upload) -> ImportTask:

@@ -23,7 +23,7 @@ from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.sql.names import name_text, path_text
-from iotdb_cluster.sql.times import time_text
+from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.system.new_files import make_directories, sync_directory, sync_file, synced, write_file
 from iotdb_cluster.types.paths import split_series, stored_path
 from iotdb_cluster.types.precision import Precision
@@ -189,7 +189,9 @@ def _rows_of(session: Session, query: str) -> Iterator[tuple[pa.Schema, Iterator
 def select_of(path: str, precision: Precision, first: int | None = None, last: int | None = None) -> str:
     """The query for a series, or for all series below a prefix or pattern; times are included."""
     device, name = split_series(stored_path(path))
-    bounds = [f"time {sign} {time_text(at, precision)}" for sign, at in ((">=", first), ("<=", last)) if at is not None]
+    bounds = [
+        f"time {sign} {time_literal(at, precision)}" for sign, at in ((">=", first), ("<=", last)) if at is not None
+    ]
     where = f" WHERE {' AND '.join(bounds)}" if bounds else ""
     return f"SELECT {name_text(name)} FROM {path_text(device)}{where}" if device else f"SELECT * FROM {path}{where}"
 

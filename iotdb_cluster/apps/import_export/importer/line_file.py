@@ -18,7 +18,7 @@ from iotdb_cluster.apps.import_export.importer.summary import PREVIEW_ROWS
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome
-from iotdb_cluster.client.encoding.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import PathIllegal, ValueRefused
@@ -159,4 +159,4 @@ class LineFile:
         return {"columns": ["Time", "Measurement and tags", *names], "rows": found}
 
     def _time_text(self, time: int) -> str:
-        return time_text(time, zone_of(self.layout.time_zone), self._precision)
+        return format_timestamp(time, zone_of(self.layout.time_zone), self._precision)

@@ -135,7 +135,7 @@ def load(
         state_file.remove()
     texts = []
     for reason, (count, *times) in state.expired.items():
-        first, last = map(job.plan.surveys[0].reader.time_text, times)
+        first, last = map(job.plan.surveys[0].reader.format_time, times)
         texts.append(
             f"not written: {counted(count, 'row')}, from {first} to {last}. {reason}; then import the file again"
         )

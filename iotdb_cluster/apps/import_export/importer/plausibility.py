@@ -53,7 +53,7 @@ def check_times(survey: Survey, options: ImportOptions) -> None:
             continue
         raise ValueRefused(
             f"{layout.file}, column '{shown(' '.join(layout.time_columns))}': gives the implausible time "
-            f"{reader.time_text(time)}. {remedy}; --time-column chooses another column"
+            f"{reader.format_time(time)}. {remedy}; --time-column chooses another column"
         )
 
 
@@ -92,7 +92,7 @@ def check_repeats(surveys: Sequence[Survey], repeats: Repeats, suggestion: Seque
 
 def example_of(repeats: Repeats, survey: Survey) -> str:
     """A point that is overwritten."""
-    return f"{path_text(repeats.series)} at {survey.reader.time_text(repeats.time)}"
+    return f"{path_text(repeats.series)} at {survey.reader.format_time(repeats.time)}"
 
 
 def _unit_that_keeps_apart(surveys: Sequence[Survey], repeats: Repeats) -> Precision | None:

@@ -25,7 +25,7 @@ from iotdb_cluster.apps.import_export.importer.sources.iotdb_export import NAN
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, Table, UnreadableRow
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.apps.import_export.tool_form import unquoted
-from iotdb_cluster.client.encoding.time_texts import time_text
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.storage.columns.frames import Mask
@@ -95,8 +95,8 @@ class Reader:
         self._named: dict[str, int | str] = {}
         """By the cells that name a device: the position of its key, or why there is none."""
 
-    def time_text(self, time: int) -> str:
-        return time_text(time, self.times.zone, self.precision)
+    def format_time(self, time: int) -> str:
+        return format_timestamp(time, self.times.zone, self.precision)
 
     def rows(self, on_bad: BadRow | None) -> Iterator[Rows]:
         """All rows in file order. One that cannot be read goes to `on_bad`, or raises `UnreadableRow`."""

@@ -52,7 +52,7 @@ def summarise(survey: Survey) -> Layout:
             f"{earlier} is taken as summer time, and so is a single one"
         )
     if survey.rows:
-        layout.first, layout.last = reader.time_text(survey.first), reader.time_text(survey.last)
+        layout.first, layout.last = reader.format_time(survey.first), reader.format_time(survey.last)
         devices = {reader.keys[key].device for key in survey.used_keys} - {""}
         layout.devices, layout.below = len(devices), path_text(path_above(devices)) if devices else ""
         layout.preview = _preview(reader)
@@ -101,7 +101,7 @@ def _preview(reader: Reader) -> dict[str, list[Any]]:
         return {}
     rows = rows.take(np.arange(min(PREVIEW_ROWS, len(rows.times))))
     keys = [reader.keys[key] for key in rows.keys.tolist()]
-    columns = [("Time", list(map(reader.time_text, rows.times.tolist())))]
+    columns = [("Time", list(map(reader.format_time, rows.times.tolist())))]
     if reader.columns.devices:
         columns.append(("Device", [path_text(key.device) for key in keys]))
     if reader.columns.series:

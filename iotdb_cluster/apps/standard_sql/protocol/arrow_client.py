@@ -33,7 +33,7 @@ from iotdb_cluster.types.sql_process import ARROW_OPTION
 LOGIN_TIMEOUT_S = 60.0
 """The first login waits until the process behind the port has started."""
 MESSAGE_MAX_BYTES = 64 << 20
-LOOK_S = 0.25
+POLL_S = 0.25
 
 
 def _oid_of(value: str | float | None) -> int:
@@ -119,7 +119,7 @@ class ArrowClient:
 
     def _receive(self, ends_at_s: float) -> Message:
         self._channel.flush()
-        while not self._has_message(min(ends_at_s, time.monotonic() + LOOK_S)):
+        while not self._has_message(min(ends_at_s, time.monotonic() + POLL_S)):
             if self._is_abandoned():
                 raise PgError(SqlState.QUERY_CANCELED, "canceling statement because its client has left")
             if time.monotonic() >= ends_at_s:

@@ -14,7 +14,7 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, StatementT
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit, ExitProcess, FailureRun, exit_process
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.ballast import Ballast
-from iotdb_cluster.system.places import Place, Places
+from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.sizes import MIB
 
@@ -26,12 +26,12 @@ MEMORY_PATIENCE_S = 3.0
 MEMORY_EXIT_FACTOR = 1.25
 """The process exits at once at this multiple of its limit. A query does not notice a stop in the middle of a value."""
 STOP_PATIENCE_S = 2.0
-"""A query that runs on so long after its stop is stuck, and loses its place. Some functions never look for a stop."""
+"""A query that runs on so long after its stop is stuck, and loses its permit. Some functions never look for a stop."""
 STUCK_MAX_S = 120.0
 """Only the end of the process ends a stuck query. That costs all connections, so the query gets time to finish."""
 FAILED_CHECKS_MAX_COUNT = 20
-SPARE_PLACE_COUNT = 3
-"""Only light steps get these. So a tool can still log in, and find and stop the queries that have all other places."""
+SPARE_PERMIT_COUNT = 3
+"""Only light steps get these. So a tool can still log in, and find and stop the queries that have all other permits."""
 
 
 def resident_bytes() -> int:
@@ -54,8 +54,8 @@ class Watchdog:
         exit_process: ExitProcess = exit_process,
     ) -> None:
         self.settings = settings
-        self.places = Places(settings.pg_query_max_count)
-        self.spare_places = Places(SPARE_PLACE_COUNT)
+        self.permits = FairSemaphore(settings.pg_query_max_count)
+        self.spare_permits = FairSemaphore(SPARE_PERMIT_COUNT)
         self._used_bytes = used_bytes
         self._free_bytes = free_bytes
         self._exit_process = exit_process
@@ -165,7 +165,7 @@ class QueryGuard:
         self._statement_ends_at_s = inf
         self._step_ends_at_s: float | None = None
         """None between steps."""
-        self._place: Place | None = None
+        self._permit: Permit | None = None
         self._interrupted_at_s = inf
         """When the running step got its first interrupt."""
 
@@ -180,11 +180,11 @@ class QueryGuard:
     def step(self, *, is_light: bool = False) -> Iterator[None]:
         """Run one call of the engine. Raises the reason of a stop as a `PgError`.
 
-        A query has a place only during its steps, so a client that reads slowly keeps nobody waiting.
+        A query has a permit only during its steps, so a client that reads slowly keeps nobody waiting.
         """
         self._step_ends_at_s = time.monotonic() + self._watchdog.settings.query_timeout_ms / 1000
         try:
-            with self._watchdog.watching(self), self._in_place(is_light=is_light):
+            with self._watchdog.watching(self), self._holding_permit(is_light=is_light):
                 yield
         except PgError as error:
             raise self._reason or error from None
@@ -219,9 +219,9 @@ class QueryGuard:
             if self._reason is not None:
                 self._interrupted_at_s = min(self._interrupted_at_s, now_s)
                 self._interrupt()
-            if self._place is not None and self.stopped_for_s(now_s) > STOP_PATIENCE_S:
+            if self._permit is not None and self.stopped_for_s(now_s) > STOP_PATIENCE_S:
                 log.warning("query_does_not_stop", user=self._user)
-                self._free_place()
+                self._free_permit()
 
     def stopped_for_s(self, now_s: float) -> float:
         """For how long the running step has ignored its stop."""
@@ -232,33 +232,33 @@ class QueryGuard:
             self.stop(StatementTimedOut("statement timeout"))
 
     @contextmanager
-    def _in_place(self, *, is_light: bool) -> Iterator[None]:
+    def _holding_permit(self, *, is_light: bool) -> Iterator[None]:
         self._check_statement_timeout(time.monotonic())
-        self._place = self._take_light_place() if is_light else self._take_usual_place()
-        if self._place is None:
+        self._permit = self._take_light_permit() if is_light else self._take_usual_permit()
+        if self._permit is None:
             assert self._reason is not None
             raise self._reason
         try:
             yield
         finally:
             with self._lock:
-                self._free_place()
+                self._free_permit()
 
-    def _take_usual_place(self) -> Place | None:
-        return self._watchdog.places.take(self._user, gives_up=lambda: self._reason is not None)
+    def _take_usual_permit(self) -> Permit | None:
+        return self._watchdog.permits.take(self._user, gives_up=lambda: self._reason is not None)
 
-    def _take_light_place(self) -> Place | None:
-        """Wait for a spare place, but take a usual one whenever there is one."""
-        usual, spare = self._watchdog.places, self._watchdog.spare_places
-        place = None
-        while place is None and self._reason is None:
-            place = usual.try_take(self._user) or spare.take(
+    def _take_light_permit(self) -> Permit | None:
+        """Wait for a spare permit, but take a usual one whenever there is one."""
+        usual, spare = self._watchdog.permits, self._watchdog.spare_permits
+        permit = None
+        while permit is None and self._reason is None:
+            permit = usual.try_take(self._user) or spare.take(
                 self._user, gives_up=lambda: self._reason is not None or usual.has_room(self._user)
             )
-        return place
+        return permit
 
-    def _free_place(self) -> None:
-        if self._place is not None:
-            self._watchdog.places.free(self._place)
-            self._watchdog.spare_places.free(self._place)
-            self._place = None
+    def _free_permit(self) -> None:
+        if self._permit is not None:
+            self._watchdog.permits.free(self._permit)
+            self._watchdog.spare_permits.free(self._permit)
+            self._permit = None

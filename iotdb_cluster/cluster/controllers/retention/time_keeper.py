@@ -25,8 +25,9 @@ REPLAY_WAIT_MS = 60_000
 
 
 class TimeKeeper:
-    """`run_retention` drives `run`.
+    """Compares the clocks with the time that has elapsed, so that a jump of the clocks expires no points.
 
+    The meta leader records the result in the meta log. `run_retention` calls `run` regularly.
     It works without a TTL, too, because the first SET TTL may come while the clock is wrong.
     """
 

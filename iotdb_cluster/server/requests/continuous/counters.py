@@ -1,7 +1,21 @@
-"""What a run has to know and to list if its query has `increase` (docs/internals/retention.md, "Counters")."""
+"""Protects the results of `increase` when readings of a counter expire (docs/internals/retention.md, "Counters").
+
+A rise needs two readings, and counts in the window of the second one. The first may lie days before that window.
+
+Take a query that stores the daily `increase` of a meter. The meter shows 100 on Monday, is silent for two days, and
+shows 130 on Thursday. So Thursday's result is 30. Later, Monday's reading expires. Then a late point makes a run
+compute Thursday again. That run finds no *base*, which is the last reading before its windows. It would miss the rise.
+
+1. `extend_cuts` notices the missing base. It moves the *cut* of the target from the expiry to Thursday's reading.
+   Results up to the cut are frozen, so the 30 stays.
+2. A new meter has no base either, but its results must not freeze. Monday's reading has left a result, and that tells
+   the two apart.
+3. If Monday's reading had expired before Thursday's came, no run could know the rise. `losses` reports that.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 import numpy as np
 
@@ -24,12 +38,22 @@ _CAUSES = {
     Assumption.LEAP: LossCause.LEAP_NOT_COUNTED,
     Assumption.LONG_GAP: LossCause.GAP_TOO_LONG,
 }
+"""A SELECT warns of these assumptions. A continuous query has nobody to warn, so it stores them as losses."""
+
+_CallsBySource = Mapping[str, Sequence[WeightedCall]]
+
+
+class _Counter(NamedTuple):
+    """A call of `increase` on one source, and the target that gets its results."""
+
+    target: Target
+    call: WeightedCall
 
 
 class RunCounters:
-    """For one run. `known` has its sources and targets, by path.
+    """Finds the rises that one run of a continuous query cannot compute, and keeps their stored results.
 
-    The *base* of a counter is its last reading before the windows of the run.
+    `known` has the sources and the targets of the run, by path.
     """
 
     def __init__(
@@ -52,26 +76,22 @@ class RunCounters:
         self._unknown_rises: dict[LossCause, dict[str, tuple[int, int]]] = {}
         """The first and the last time of the rises that may depend on an expired reading, by source."""
 
-    async def with_cuts(self, bound: BoundQuery, targets: Sequence[Target]) -> list[Target]:
+    async def extend_cuts(self, bound: BoundQuery, targets: Sequence[Target]) -> list[Target]:
         """Move the cut of each target whose base may have expired. Call this after the results were computed."""
-        counters: dict[str, list[WeightedCall]] = {}
-        for scope in bound.scopes:
-            for call in scope.weighted.values():
-                if call.formula.function is Weighted.INCREASE:
-                    counters.setdefault(call.series.path, []).append(call)
-        by_expiry: dict[int, list[Target]] = {}
-        for target in targets if counters else ():
-            if target.expiry.of_sources != LEAST_TIME:
-                by_expiry.setdefault(target.expiry.of_sources, []).append(target)
+        calls = _increase_calls(bound)
+        if not calls:
+            return list(targets)
         cuts: dict[str, int] = {}
-        for expired, same_expiry in by_expiry.items():
-            cuts |= await self._cuts(same_expiry, counters, expired)
+        for expired, same_expiry in _by_expiry(targets).items():
+            cuts |= await self._cuts(self._without_base(same_expiry, calls, expired), expired)
             if self._query.reach.rise_gap and self._start <= expired:
                 await self._find_filled_gaps(same_expiry, expired)
-        return [replace(one, cut=cuts[one.copy.path]) if one.copy.path in cuts else one for one in targets]
+        return [
+            replace(target, cut=cuts[target.copy.path]) if target.copy.path in cuts else target for target in targets
+        ]
 
     async def distant_readings(self, targets: Sequence[Target]) -> list[Span]:
-        """The next windows with a result after late readings, if the backlog may not reach them.
+        """Find the next windows with a result after late readings, if the backlog may not reach them.
 
         Their results do not change. But a run has to see them, in order to report the rise that they now leave out.
         """
@@ -82,43 +102,53 @@ class RunCounters:
         late = [target for target in targets if self._rules.is_late(target.computed.times).any()]
         following = await self._reader.first_times(self._series_of(late), self._end)
         distant = [time for time in following.values() if time > self._start + rise_gap]
-        return [Span(min(distant), max(distant))] if distant else []
+        if not distant:
+            return []
+        return [Span(min(distant), max(distant))]
 
     def losses(self) -> Iterator[Loss]:
-        """After all parts. They need `Feature.METER_QUERIES`."""
-        by_cause = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
-        for cause, by_source in (by_cause | self._unknown_rises).items():
+        """List what the run has assumed or could not know, after its last part. This needs `Feature.METER_QUERIES`."""
+        assumed = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
+        for cause, by_source in (assumed | self._unknown_rises).items():
             if by_source:
                 firsts, lasts = zip(*by_source.values(), strict=True)
                 yield Loss(self._query.name, cause, names_of(list(by_source)), min(firsts), max(lasts))
 
-    async def _cuts(
-        self, targets: Sequence[Target], counters: Mapping[str, Sequence[WeightedCall]], expired: int
-    ) -> dict[str, int]:
-        """Without a base, the windows up to the first reading may depend on an expired one."""
-        baseless = [
-            (target, call)
-            for target in targets
-            for path in target.copy.reads
-            for call in counters.get(path, ())
-            if not expired < self._base_time(call) < self._start
-        ]
-        calls = [call for _, call in baseless]
+    def _without_base(self, targets: Sequence[Target], calls: _CallsBySource, expired: int) -> list[_Counter]:
+        """Choose the counters that have no reading between the expiry and the run, like the meter on Thursday."""
+        counters = []
+        for target in targets:
+            for source in target.copy.reads:
+                for call in calls.get(source, ()):
+                    if not expired < self._base_time(call) < self._start:
+                        counters.append(_Counter(target, call))
+        return counters
+
+    async def _cuts(self, counters: Sequence[_Counter], expired: int) -> dict[str, int]:
+        """Compute the cuts by target. Without a base, the rise of the first reading may depend on an expired one."""
+        calls = [counter.call for counter in counters]
         readings = await self._reader.first_readings(calls, max(self._start, expired + 1), self._end)
-        with_reading = [target for (target, _), time in zip(baseless, readings, strict=True) if time is not None]
-        # An expired reading has left a result. That tells a meter that was silent from a new one.
+        first_readings = list(zip(counters, readings, strict=True))
+        with_reading = [counter.target for counter, reading in first_readings if reading is not None]
+        # In the example, this finds Monday's result. A new meter has none.
         old_results = await self._reader.last_times(self._series_of(with_reading), expired + 1)
         cuts: dict[str, int] = {}
-        for (target, call), reading in zip(baseless, readings, strict=True):
+        for (target, call), reading in first_readings:
             path = target.copy.path
             cut = self._cut(target, reading, has_old_result=path in old_results)
             cuts[path] = max(cut, cuts.get(path, target.cut))
-            if reading is not None and (cause := self._cause_at(target, reading, old_results.get(path))):
+            if reading is None:
+                continue
+            cause = self._why_rise_is_unknown(target, reading, old_results.get(path))
+            if cause is not None:
                 self._note_unknown(cause, call.series.path, reading, reading)
         return cuts
 
-    def _cause_at(self, target: Target, reading: int, old_result: int | None) -> LossCause | None:
-        """Why a first reading may lack its rise. A stored result has that rise, unless the gap was too long for it."""
+    def _why_rise_is_unknown(self, target: Target, reading: int, old_result: int | None) -> LossCause | None:
+        """Return None if a first reading has no rise, or if a stored result has that rise already.
+
+        Thursday's stored result has it, unless the gap since Monday was too long for the query.
+        """
         is_new = not self._has_result(target, reading)
         if old_result is None:
             may_lack_results = self._has_having or target.expiry.of_target != LEAST_TIME
@@ -128,22 +158,30 @@ class RunCounters:
         return LossCause.READING_EXPIRED if is_new or is_too_far else None
 
     def _cut(self, target: Target, reading: int | None, *, has_old_result: bool) -> int:
-        reach, expired = self._query.reach, target.expiry.of_sources
+        """The cut reaches the first reading, but no further than an expired reading could have counted."""
+        reach = self._query.reach
+        expired = target.expiry.of_sources
         if reading is None:
             return min(GREATEST_TIME, expired + reach.max_gap)
         earliest_window = self._window_of(reading - reach.longest_gap)
+        # HAVING or the TTL of the target may have taken Monday's result. Then a missing one proves no new meter.
         may_lack_results = self._has_having or target.expiry.of_target >= earliest_window
-        return min(reading, expired + (reach.longest_gap if has_old_result or may_lack_results else reach.max_gap))
+        gap = reach.longest_gap if has_old_result or may_lack_results else reach.max_gap
+        return min(reading, expired + gap)
 
     async def _find_filled_gaps(self, targets: Sequence[Target], expired: int) -> None:
-        """Readings that are written among expired ones would change the rises on both of their sides."""
+        """Note readings that were written among expired ones. They would change the rises on both of their sides.
+
+        In the example, a reading for Tuesday that arrives after Tuesday has expired would take a part of the 30.
+        """
         revived = [target for target in targets if self._rules.decide(target).has_revived]
         series = self._series_of(revived)
         firsts = await self._reader.first_times(series, end=expired + 1)
         lasts = await self._reader.last_times(series, end=expired + 1)
         for target in revived:
             source = target.copy.selected[0]
-            times = [found[target.copy.path] for found in (firsts, lasts) if target.copy.path in found]
+            path = target.copy.path
+            times = [by_path[path] for by_path in (firsts, lasts) if path in by_path]
             if times and self._rules.is_old(target, np.array(times)).any():
                 self._note_unknown(LossCause.READING_EXPIRED, source, self._start, max(self._end - 1, *times))
             elif target.expiry.of_target != LEAST_TIME:
@@ -166,3 +204,21 @@ class RunCounters:
     def _series_of(self, targets: Sequence[Target]) -> list[KnownSeries]:
         paths = dict.fromkeys(target.copy.path for target in targets)
         return [self._known[path] for path in paths if path in self._known]
+
+
+def _increase_calls(bound: BoundQuery) -> _CallsBySource:
+    calls: dict[str, list[WeightedCall]] = {}
+    for scope in bound.scopes:
+        for call in scope.weighted.values():
+            if call.formula.function is Weighted.INCREASE:
+                calls.setdefault(call.series.path, []).append(call)
+    return calls
+
+
+def _by_expiry(targets: Sequence[Target]) -> dict[int, list[Target]]:
+    """Group the targets by the time up to which their sources have expired. Those without an expiry are left out."""
+    groups: dict[int, list[Target]] = {}
+    for target in targets:
+        if target.expiry.of_sources != LEAST_TIME:
+            groups.setdefault(target.expiry.of_sources, []).append(target)
+    return groups

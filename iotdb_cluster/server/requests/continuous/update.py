@@ -82,7 +82,7 @@ class WindowUpdate:
             return self._targets.divide(part, self._windows, refusal)
         pages = [pieces_of(page.where(page.times < self._end), part.copies) for page in rows]
         targets = await self._read_targets(part.copies, points_by_target(pages))
-        targets = await self._counters.with_cuts(part.bound, targets)
+        targets = await self._counters.extend_cuts(part.bound, targets)
         decisions = {target.copy.path: self._rules.decide(target) for target in targets}
         for target in targets:
             self._note(target.copy, decisions[target.copy.path])

@@ -31,19 +31,19 @@ class HeavyStatements:
         self._was_heavy: BoundedCache[int, bool] = BoundedCache(REMEMBERED_MAX_COUNT)
 
     def before_parsing(self, texts: Sequence[str], user: str) -> None:
-        """Wait for a place if these statements take long to parse."""
+        """Wait for a permit if these statements take long to parse."""
         value_count = sum(map(value_count_of, texts))
         if value_count > LIGHT_VALUES_MAX_COUNT and (ticket := self._admission.ticket):
-            ticket.take_place(user)
+            ticket.take_permit(user)
 
     def before_next_part(self, user: str) -> None:
-        """Wait for a place again, after a large batch has written a part. It can no longer be refused."""
+        """Wait for a permit again, after a large batch has written a part. It can no longer be refused."""
         if ticket := self._admission.ticket:
-            ticket.take_place(user, has_begun=True)
+            ticket.take_permit(user, has_begun=True)
 
     @contextmanager
     def first_call(self, context: QueryContext, text: str, user: str) -> Iterator[None]:
-        """Surrounds the start of a query. From then on, the query waits for a place whenever it is heavy."""
+        """Surrounds the start of a query. From then on, the query waits for a permit whenever it is heavy."""
         key = hash((user, text))
         was_heavy = self._was_heavy.get(key, False)
         context.take_turns(self._admission, user, is_heavy=was_heavy)

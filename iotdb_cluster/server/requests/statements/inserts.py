@@ -65,7 +65,7 @@ class InsertStatements:
         blocks = with_exact_texts(blocks, self._rules, self._node.cluster.state.format)
         # The rows may wait long for a group that has no leader. Other statements must not wait with them.
         if ticket := self._node.context.admission.ticket:
-            ticket.free_place()
+            ticket.free_permit()
         refused = await self._writes.insert_rows(blocks, self._deadline)
         for row, error in refused.items():
             outcomes[owners[row]] = outcomes[owners[row]] or error

@@ -19,7 +19,7 @@ from iotdb_cluster.apps.standard_sql.protocol.limits import (
 )
 from iotdb_cluster.apps.standard_sql.protocol.server import FAILED_LOGINS_MAX_COUNT
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.places import Places
+from iotdb_cluster.system.fair_semaphore import FairSemaphore
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.sql_process import SPILL_DIRECTORY
 from tests.apps.standard_sql.port.rig import ENDLESS, Wire, sql_port
@@ -68,9 +68,9 @@ def test_further_connections_are_refused_until_one_ends(node, root):
         wait_for(logs_in, "there is room again")
 
 
-def test_a_transaction_ends_while_all_places_are_taken(node, root):
+def test_a_transaction_ends_while_all_permits_are_taken(node, root):
     with sql_port(node, pg_query_max_count=1) as port, port.connect() as connection:
-        port.server._watchdog.places.take("anna", lambda: False)
+        port.server._watchdog.permits.take("anna", lambda: False)
         assert "BEGIN" == connection.execute("BEGIN; SET statement_timeout = 50").statusmessage
         with pytest.raises(QueryCanceled):
             connection.execute("SELECT * FROM generate_series(1, 2)")
@@ -152,7 +152,7 @@ def test_the_temporary_files_of_a_statement_never_stop_the_next_one():
     assert [] == rig.events
 
 
-def test_a_query_waits_for_a_place_and_can_time_out_there():
+def test_a_query_waits_for_a_permit_and_can_time_out_there():
     rig = Rig(pg_query_max_count=1)
     waiting = rig.guard()
 
@@ -196,9 +196,9 @@ def test_a_watchdog_that_cannot_measure_still_stops_queries_and_then_exits():
     assert ["interrupt", Exit.WATCHDOG_FAILS] == rig.events
 
 
-def gets(places, user):
-    """The place that a user gets without waiting, or None."""
-    return places.take(user, gives_up=iter([False, True]).__next__)
+def gets(permits, user):
+    """The permit that a user gets without waiting, or None."""
+    return permits.take(user, gives_up=iter([False, True]).__next__)
 
 
 def start_and_cancel(rig, steps, now_s):
@@ -208,20 +208,20 @@ def start_and_cancel(rig, steps, now_s):
     rig.watchdog.check(now_s)
 
 
-def test_a_query_that_ignores_its_stop_loses_its_place_and_later_ends_the_process():
+def test_a_query_that_ignores_its_stop_loses_its_permit_and_later_ends_the_process():
     rig = Rig(pg_query_max_count=1)
     with ExitStack() as steps:
         start_and_cancel(rig, steps, now_s=0)
-        assert not gets(rig.watchdog.places, "root")
+        assert not gets(rig.watchdog.permits, "root")
         rig.watchdog.check(STOP_PATIENCE_S + 1)
-        assert gets(rig.watchdog.places, "root")
+        assert gets(rig.watchdog.permits, "root")
         assert Exit.QUERIES_DO_NOT_STOP not in rig.events
         rig.watchdog.check(STUCK_MAX_S + 1)
         assert Exit.QUERIES_DO_NOT_STOP in rig.events
-    assert not gets(rig.watchdog.places, "ben"), "its end has not freed root's place"
+    assert not gets(rig.watchdog.permits, "ben"), "its end has not freed root's permit"
 
 
-def test_more_stuck_queries_than_places_end_the_process():
+def test_more_stuck_queries_than_permits_end_the_process():
     rig = Rig(pg_query_max_count=1)
     with ExitStack() as steps:
         for number in range(2):
@@ -231,19 +231,19 @@ def test_more_stuck_queries_than_places_end_the_process():
         assert Exit.QUERIES_DO_NOT_STOP in rig.events
 
 
-def test_one_user_cannot_hold_all_places():
-    places = Places(3)
-    assert [True, True, False] == [bool(gets(places, "anna")) for _ in range(3)]
-    assert gets(places, "root")
+def test_one_user_cannot_hold_all_permits():
+    permits = FairSemaphore(3)
+    assert [True, True, False] == [bool(gets(permits, "anna")) for _ in range(3)]
+    assert gets(permits, "root")
 
 
-def test_a_free_place_goes_to_the_waiting_user_who_has_the_fewest():
-    places = Places(3)
-    first, _, _ = [gets(places, user) for user in ("anna", "anna", "ben")]
+def test_a_free_permit_goes_to_the_waiting_user_who_has_the_fewest():
+    permits = FairSemaphore(3)
+    first, _, _ = [gets(permits, user) for user in ("anna", "anna", "ben")]
     with ThreadPoolExecutor(2) as pool:
-        anna = pool.submit(places.take, "anna", lambda: len(places._waiting) == 1 and first not in places._taken)
-        wait_for(lambda: len(places._waiting) == 1, "anna waits")
-        root = pool.submit(places.take, "root", lambda: False)
-        wait_for(lambda: len(places._waiting) == 2, "root waits")
-        places.free(first)
+        anna = pool.submit(permits.take, "anna", lambda: len(permits._waiting) == 1 and first not in permits._taken)
+        wait_for(lambda: len(permits._waiting) == 1, "anna waits")
+        root = pool.submit(permits.take, "root", lambda: False)
+        wait_for(lambda: len(permits._waiting) == 2, "root waits")
+        permits.free(first)
         assert ("root", None) == (root.result().user, anna.result())

@@ -8,7 +8,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
 from iotdb_cluster.apps.standard_sql.engine.meanings.array_literals import array_of
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER, Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import NUMBER, unsupported
-from iotdb_cluster.apps.standard_sql.engine.meanings.time_literals import time_text
+from iotdb_cluster.apps.standard_sql.engine.meanings.time_literals import duckdb_time_string
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, without_parentheses
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -53,7 +53,7 @@ def _read(text: str, type_name: str) -> exp.Expr:
     if type_name == type_names.BLOB:
         return _bytes_of(text)
     if type_name in (type_names.DATE, *type_names.TIMESTAMPS):
-        text = time_text(text, type_name)
+        text = duckdb_time_string(text, type_name)
     elif type_name == type_names.BOOLEAN:
         text = {"on": "true", "off": "false"}.get(text.strip().lower(), text.strip())
     return cast(exp.Literal.string(text), _castable(type_name))

@@ -46,7 +46,7 @@ _MISREAD = r"(?i)^\s*(\d{1,3}[-/ ].*|.*[\d ][a-z]{2,}[-+\d:]*)\s*$"
 """A year without its century, or a zone that is neither an offset nor a name with a slash."""
 
 
-def time_text(text: str, type_name: str) -> str:
+def duckdb_time_string(text: str, type_name: str) -> str:
     """The string from which DuckDB reads the value that PostgreSQL reads from `text`. Raises `PgError`."""
     if text.strip().lower() in _SPECIAL_VALUES:
         return text

@@ -18,8 +18,11 @@ _PAGE_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class LogRemains:
-    """The log of one group. It had dropped at least the entries up to `snapshot`. `entries` ascend, with gaps."""
+class SalvagedLog:
+    """The entries of one group that could be read from a damaged log.
+
+    The log had dropped at least the entries up to `snapshot`. The indexes of `entries` ascend, and may have gaps.
+    """
 
     snapshot: EntryId = BEFORE_FIRST
     entries: Sequence[Entry] = ()
@@ -42,7 +45,7 @@ class LogRemains:
         return max(0, self.last.index - covered.index - len(self.after(covered)))
 
 
-def read_remains(disk: Disk, directory: str, damage: Corruption) -> dict[GroupId, LogRemains]:
+def salvage_logs(disk: Disk, directory: str, damage: Corruption) -> dict[GroupId, SalvagedLog]:
     """Replay every batch that has its checksum. `damage` is the reason why the log cannot be read as a whole."""
     replay = Replay()
     sequences = segment_sequences(disk, directory)
@@ -63,7 +66,7 @@ def read_remains(disk: Disk, directory: str, damage: Corruption) -> dict[GroupId
     if damage.path == directory or noted_newest(disk, directory) > max(sequences, default=0):
         continued.clear()
     return {
-        group: LogRemains(base.snapshot, entries, may_lack_end=group not in continued)
+        group: SalvagedLog(base.snapshot, entries, may_lack_end=group not in continued)
         for group, (base, entries) in replay.unfinished().items()
         if base.present
     }
