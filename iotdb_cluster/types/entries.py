@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
-from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7
+from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7, FORMAT_8
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
 
@@ -58,6 +58,7 @@ class EntryKind(IntEnum):
     PLAN_5 = 69
     PLAN_6 = 70
     PLAN_7 = 71
+    PLAN_8 = 72
 
 
 PLAN_FORMATS: Mapping[int, int] = {
@@ -67,6 +68,7 @@ PLAN_FORMATS: Mapping[int, int] = {
     EntryKind.PLAN_5: FORMAT_5,
     EntryKind.PLAN_6: FORMAT_6,
     EntryKind.PLAN_7: FORMAT_7,
+    EntryKind.PLAN_8: FORMAT_8,
 }
 """The format whose rules apply to each kind of plan. Format 1 wrote PHYSICAL_PLAN, too."""
 

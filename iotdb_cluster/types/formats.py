@@ -19,8 +19,9 @@ FORMAT_4 = 4
 FORMAT_5 = 5
 FORMAT_6 = 6
 FORMAT_7 = 7
+FORMAT_8 = 8
 
-NEWEST_FORMAT = FORMAT_7
+NEWEST_FORMAT = FORMAT_8
 
 FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_3: "0.2.0",
@@ -28,6 +29,7 @@ FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_5: "0.4.0",
     FORMAT_6: "0.5.0",
     FORMAT_7: "0.6.0",
+    FORMAT_8: "0.7.0",
 }
 """The first release that reads each format."""
 

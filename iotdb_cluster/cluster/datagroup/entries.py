@@ -14,7 +14,7 @@ from iotdb_cluster.protocol.payloads.plans import decode_plan, with_stored_names
 from iotdb_cluster.storage.partition.moves import DROPPED_AFTER, Adoption, GroupSlots, MoveStep
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.store import GroupStore
-from iotdb_cluster.types.entries import CloseFile, Entry, EntryKind
+from iotdb_cluster.types.entries import PLAN_FORMATS, CloseFile, Entry, EntryKind
 from iotdb_cluster.types.format_1 import respelled
 from iotdb_cluster.types.generations import OLD_GENERATION, Named
 from iotdb_cluster.types.identity import EntryId, Slot
@@ -43,7 +43,7 @@ def decode_entry(entry: Entry) -> Change:
     """
     try:
         match entry.kind:
-            case EntryKind.PLAN_3 | EntryKind.PLAN_4 | EntryKind.PLAN_5 | EntryKind.PLAN_6 | EntryKind.PLAN_7:
+            case kind if kind in PLAN_FORMATS and kind != EntryKind.PHYSICAL_PLAN:
                 slots, body = named_slots(entry.body)
                 generations, offset = named_generations(body)
                 return routed(slots, generations, decode_plan(body, offset))
