@@ -5,16 +5,16 @@ they cost half a second and tens of megabytes.
 """
 
 from collections.abc import Sequence
-from itertools import pairwise
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.storage.columns.coded_texts import CodedTexts, TextDictionary
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.sparse import Cells
-from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, Values, object_array
+from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, Values
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
 
@@ -62,8 +62,9 @@ def devices_to_arrow(names: Sequence[str], positions: Values) -> Any:
 
 
 def column_from_arrow(chunked: Any, data_type: DataType | None) -> Column:
-    """Convert a column that was read from a file. `data_type` is None for times."""
-    return _column(_whole(chunked), data_type)
+    """Convert a column that was read from a file. `data_type` is None for times. A dictionary stays one."""
+    array = _whole(chunked)
+    return _coded_texts(array) if pa.types.is_dictionary(array.type) else _column(array, data_type)
 
 
 def scaled_type(data_type: DataType) -> Any:
@@ -110,7 +111,7 @@ def _column(array: Any, data_type: DataType | None) -> Column:
     buffers = array.buffers()
     valid = None if array.null_count == 0 else _unpacked(buffers[0], rows, offset)
     if data_type is DataType.TEXT:
-        return Column(_texts(buffers, rows, offset), valid)
+        return Column(_dictionary_of(array).entries(), valid)
     if data_type is DataType.BOOLEAN:
         return Column(_unpacked(buffers[1], rows, offset), valid)
     dtype = TIME if data_type is None else NATIVE[data_type]
@@ -130,10 +131,27 @@ def _text_array(values: Sequence[bytes] | Values, validity: Any, *, binary: bool
     return array
 
 
-def _texts(buffers: Sequence[Any], rows: int, offset: int) -> Values:
-    ends = np.frombuffer(buffers[1], _OFFSET, count=rows + 1, offset=offset * _OFFSET.itemsize).tolist()
-    data = memoryview(buffers[2]).tobytes() if buffers[2] is not None else b""
-    return object_array([data[start:end] for start, end in pairwise(ends)])
+def _dictionary_of(texts: Any) -> TextDictionary:
+    """A copy of the strings of an array. Arrow's buffers may be twice as large as their content."""
+    _, offsets, data = texts.buffers()
+    if not len(texts):
+        return TextDictionary(np.zeros(1, _OFFSET), b"")
+    own = np.frombuffer(offsets, _OFFSET, count=len(texts) + 1, offset=texts.offset * _OFFSET.itemsize).copy()
+    return TextDictionary(own, b"" if data is None else memoryview(data)[: own[-1]].tobytes())
+
+
+def _coded_texts(array: Any) -> CodedTexts:
+    """Convert a dictionary array. Raise `MalformedInput` for a code without a string."""
+    dictionary = _dictionary_of(array.dictionary)
+    indices = _column(array.indices, DataType.INT32)
+    codes = indices.values
+    if indices.valid is not None:
+        # Arrow leaves the code of a null undefined. Here it stands for an empty string, which is added at the end.
+        codes = np.where(indices.valid, codes, len(dictionary))
+        dictionary = TextDictionary(np.append(dictionary.offsets, dictionary.offsets[-1]), dictionary.data)
+    if len(codes) and not 0 <= codes.min() <= codes.max() < len(dictionary):
+        raise MalformedInput("a column of strings has a code that is not in its dictionary")
+    return CodedTexts(dictionary, codes.astype(np.min_scalar_type(len(dictionary))), indices.valid)
 
 
 def _buffer(values: Values) -> Any:

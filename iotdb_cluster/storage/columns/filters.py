@@ -14,7 +14,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.errors import Unsupported, ValueRefused
-from iotdb_cluster.storage.columns.frames import Mask, Points
+from iotdb_cluster.storage.columns.coded_texts import CodedTexts
+from iotdb_cluster.storage.columns.frames import Column, Mask, Points
 from iotdb_cluster.storage.columns.values import NATIVE, Values
 from iotdb_cluster.types.filters import And, Compare, CompareOp, Filter, FilterKind, GroupByWindows, Not, Or, ValueClass
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -198,6 +199,13 @@ def compare(op: CompareOp, values: Values, data_type: DataType, constant: Any) -
             return found.astype(np.bool_, copy=False)
         case _:
             assert_never(data_type)
+
+
+def compare_column(op: CompareOp, column: Column, data_type: DataType, constant: Any) -> Mask:
+    """Like `compare`, for the cells of a column. A string that is repeated in a file is compared once."""
+    if isinstance(column, CodedTexts) and len(column.dictionary) <= len(column.codes):
+        return compare(op, column.dictionary.entries(), data_type, constant).take(column.codes)
+    return compare(op, column.values, data_type, constant)
 
 
 def _compare_integers(op: CompareOp, values: Values, constant: Any) -> Mask:

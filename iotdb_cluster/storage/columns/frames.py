@@ -9,6 +9,8 @@ from numpy.typing import NDArray
 from iotdb_cluster.storage.columns.values import TIME, Times, Value, Values, python_value
 
 Mask = NDArray[np.bool_]
+Rows = Mask | NDArray[np.intp] | slice
+"""A choice of rows: true for each of them, their positions, or a range."""
 
 COLUMN_BYTES = 300
 _TEXT_BYTES = 90
@@ -73,9 +75,23 @@ class Column:
         """Rows `low` to `high`, without copying."""
         return Column(self.values[low:high], None if self.valid is None else self.valid[low:high])
 
-    def where(self, keep: "Mask | NDArray[np.intp]") -> "Column":
-        """The rows for which `keep` is true, or the rows at these positions."""
+    def where(self, keep: Rows) -> "Column":
+        """Some of the rows."""
         return Column(self.values[keep], None if self.valid is None else self.valid[keep])
+
+    def with_valid(self, valid: Mask | None) -> "Column":
+        """The same cells, of which those of another mask count."""
+        return Column(self.values, valid)
+
+    def without(self, hidden: Mask | None) -> "Column":
+        """The same rows, of which the hidden ones have no value."""
+        if hidden is None:
+            return self
+        return self.with_valid(~hidden if self.valid is None else self.valid & ~hidden)
+
+    def expanded(self) -> "Column":
+        """A column with plain arrays. Subclasses compute theirs again for each use."""
+        return self if type(self) is Column else Column(self.values, self.valid)
 
 
 def last_of_equal(times: Times) -> Mask:

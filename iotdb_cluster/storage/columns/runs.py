@@ -6,6 +6,7 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.storage.columns.coded_texts import CodedTexts
 from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.values import Times, Values
 from iotdb_cluster.types.devices import LOW_BITS
@@ -15,6 +16,9 @@ SKIPPED_POINTS = 4_096
 
 PARTIALS = ("sum", "least", "greatest", "first", "last")
 """The names of the partial aggregates, in the order in which data files have them."""
+
+_CHOSEN_BY_ROW = frozenset({"first", "last"})
+"""These need no look at the values, so the codes of strings serve as well."""
 
 Positions = NDArray[np.int64]
 
@@ -64,6 +68,9 @@ class Runs:
 
     def statistics(self, times: Times, column: Column, names: Sequence[str]) -> RunStatistics:
         """The points of a column in each run, with the named partial aggregates. No run may be empty."""
+        if isinstance(column, CodedTexts) and _CHOSEN_BY_ROW.issuperset(names):
+            coded = self.statistics(times, Column(column.codes, column.valid), names)
+            return coded._replace(partials={name: column.dictionary.decode(coded.partials[name]) for name in names})
         runs, filled, points = self, np.arange(len(self._begins)), column.present(times)
         if len(points) < len(times):
             begins, ends = column.values_before(np.array([self._begins, self._ends]))
@@ -74,6 +81,13 @@ class Runs:
         times, values = points.times, points.values
         partials = {name: runs.reduced(name, values) for name in names}
         return RunStatistics(filled, runs._ends - runs._begins, times[runs._begins], times[runs._ends - 1], partials)
+
+    def partials(self, column: Column, names: Sequence[str]) -> dict[str, Values]:
+        """The named partial aggregates of a column that has a value in each row of the runs."""
+        if isinstance(column, CodedTexts) and _CHOSEN_BY_ROW.issuperset(names):
+            return {name: column.dictionary.decode(self.reduced(name, column.codes)) for name in names}
+        values = column.values
+        return {name: self.reduced(name, values) for name in names}
 
     def reduced(self, name: str, values: Values) -> Values:
         """One partial aggregate for each run. NaN is the `greatest`, but the `least` only if there is no number."""

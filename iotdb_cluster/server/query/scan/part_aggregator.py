@@ -205,9 +205,7 @@ class PartAggregator:
                 continue
             column = columns.get(table.key, Column(_NOTHING))
             hidden = next(masks)
-            if column is not None and hidden is not None:
-                column = Column(column.values, ~hidden if column.valid is None else column.valid & ~hidden)
-            yield column
+            yield None if column is None else column.without(hidden)
 
 
 class _RowRuns:
@@ -248,9 +246,8 @@ class _RowRuns:
             with_values = self.only(np.flatnonzero(column.valid if self._rows is None else column.valid[self._rows]))
             if with_values is None:
                 return _NO_RUNS
-            return with_values.of_column(Column(column.values), names, with_times=with_times)
-        values = column.values if self._rows is None or not names else column.values[self._rows]
-        partials = {name: self._runs.reduced(name, values) for name in names}
+            return with_values.of_column(column.with_valid(None), names, with_times=with_times)
+        partials = self._runs.partials(column if self._rows is None or not names else column.where(self._rows), names)
         first, last = self._times if with_times else (_NOTHING, _NOTHING)
         return _Runs(self._windows, RunStatistics(self._part_of, self._counts, first, last, partials))
 

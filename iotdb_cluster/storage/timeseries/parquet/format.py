@@ -174,6 +174,13 @@ class FileIndex:
     def is_sparse(self) -> bool:
         return self.form is FileForm.SPARSE
 
+    def text_leaves(self) -> list[int]:
+        """The positions among Parquet's columns of those that have the strings of one measurement."""
+        if self.is_sparse:
+            return []
+        positions = [at for at, data_type in self.columns.values() if data_type is DataType.TEXT]
+        return [self.leaves[at] for at in positions] if self.form is FileForm.SCALED else positions
+
     def scaled_by(self, digits: Iterable[str]) -> "FileIndex":
         """The index of a scaled file with these digits."""
         return replace(self, form=FileForm.SCALED, digits=tuple(map(sys.intern, digits)), leaves=_leaves(self.types))

@@ -1,7 +1,7 @@
 """Keeps data files open for the next reader, because opening one takes time for each of its columns."""
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from threading import Lock
 from typing import Any
@@ -20,8 +20,9 @@ FOOTER_FACTOR, TEXT_FACTOR = 12, 4
 class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
     """A file whose columns are read by position. Preparing them to be read by name would slow down each opening."""
 
-    def __init__(self, source: Any) -> None:
-        super().__init__(source, page_checksum_verification=True)
+    def __init__(self, source: Any, dictionaries: Sequence[int] = ()) -> None:
+        """The columns at the positions `dictionaries` are read as dictionary arrays."""
+        super().__init__(source, read_dictionary=dictionaries, page_checksum_verification=True)
         texts = sum(map(len, (self.metadata.metadata or {}).values()))
         self.memory_bytes: int = FOOTER_FACTOR * (self.metadata.serialized_size - texts) + TEXT_FACTOR * texts
 
@@ -47,12 +48,17 @@ class OpenedFiles:
         self._bytes = 0
 
     @contextmanager
-    def borrow(self, path: str, verify_footer: Callable[[], None]) -> Iterator[OpenedFile]:
-        """An open file for this thread alone. Each opening parses the footer, so `verify_footer` comes first."""
+    def borrow(
+        self, path: str, verify_footer: Callable[[], None], text_leaves: Callable[[], Sequence[int]]
+    ) -> Iterator[OpenedFile]:
+        """An open file for this thread alone. Each opening parses the footer, so `verify_footer` comes first.
+
+        The columns at the positions `text_leaves` keep their dictionaries when they are read.
+        """
         file = self._take(path)
         if file is None:
             verify_footer()
-            file = self._open(path)
+            file = self._open(path, text_leaves())
         try:
             yield file
         finally:
@@ -73,12 +79,12 @@ class OpenedFiles:
         with self._lock:
             self._bytes -= sum(file.memory_bytes for file in self._idle.pop(path, ()))
 
-    def _open(self, path: str) -> OpenedFile:
+    def _open(self, path: str, text_leaves: Sequence[int]) -> OpenedFile:
         """Map a file to memory, or only read it if it may have bad sectors, which would kill the process."""
         full = f"{self.directory}/{path}"
         if path in self._health.unchecked or path in self._health.damaged:
-            return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"))
-        return OpenedFile(pa.BufferReader(pa.py_buffer(self.disk.view(full))))
+            return OpenedFile(pa.PythonFile(self.disk.reader(full), mode="r"), text_leaves)
+        return OpenedFile(pa.BufferReader(pa.py_buffer(self.disk.view(full))), text_leaves)
 
     def _take(self, path: str) -> OpenedFile | None:
         with self._lock:

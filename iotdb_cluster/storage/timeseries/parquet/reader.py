@@ -17,7 +17,7 @@ from zlib_ng.zlib_ng import crc32
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, UnknownVersion
 from iotdb_cluster.storage.columns.arrow_arrays import cells_from_arrow, column_from_arrow, field_from_arrow
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
-from iotdb_cluster.storage.columns.frames import Column, Mask, Points
+from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times
@@ -241,10 +241,6 @@ class FileReader:
             raise MalformedInput("the file ends within its hourly statistics")
         return block
 
-    def points(self, part: Part, measurement: str, *, keep: bool = False) -> Points:
-        """The points of a series in a part. The times stay cached, because a query often reads several series."""
-        return self.column(part, measurement, keep=keep).present(self.times(part, keep=True))
-
     def rows(self, row_group: int, wanted: Container[ColumnKey] | None = None) -> DeviceRows:
         """Read a whole row group. With `wanted`, other columns may be left out."""
         devices, ends = self.index.rows_in(row_group)
@@ -252,7 +248,8 @@ class FileReader:
         if wanted is not None:
             keys = [key for key in keys if key in wanted]
         times, *values = self.whole_columns(row_group, [None, *keys], keep=False)
-        columns = self._sparse(row_group) if self.index.is_sparse else dict(zip(keys, values, strict=True))
+        expanded = {key: column.expanded() for key, column in zip(keys, values, strict=True)}
+        columns = self._sparse(row_group) if self.index.is_sparse else expanded
         return DeviceRows(devices, ends.astype(ENDS), times.values, columns)
 
     def _sparse(self, row_group: int) -> SparseColumns:
@@ -293,12 +290,12 @@ class FileReader:
 
     def _decoded(self, row_group: int, positions: list[int], *, keep: bool) -> dict[int, Column]:
         """Decode the columns at ascending positions."""
-        if self.index.form is FileForm.SCALED:
-            with self._noticing_damage():
+        with self._noticing_damage():
+            if self.index.form is FileForm.SCALED:
                 found = self._unscaled(row_group, positions)
-        else:
-            arrays = zip(positions, self._read(row_group, positions).columns, strict=True)
-            found = {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
+            else:
+                arrays = zip(positions, self._read(row_group, positions).columns, strict=True)
+                found = {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
         if keep:
             for at, column in found.items():
                 self._access.cache.put((self._path, row_group, at), column, column.size_bytes)
@@ -348,7 +345,7 @@ class FileReader:
         """
         opened = self._access.opened
         verify = partial(verify_footer, opened.disk, self._full_path, self.file)
-        with self._noticing_damage(), opened.borrow(self._path, verify) as parquet:
+        with self._noticing_damage(), opened.borrow(self._path, verify, self.index.text_leaves) as parquet:
             yield parquet
 
     @contextmanager

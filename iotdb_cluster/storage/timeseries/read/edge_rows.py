@@ -23,8 +23,7 @@ def with_edge_rows(reader: DatabaseReader, parts: Positions, keys: Sequence[Colu
     for file, own in reader.files(parts):
         is_edge = _are_edges(reader, file, own)
         edges = own[is_edge]
-        # Statistics have no strings.
-        if len(edges) and all(file.is_empty(edges, key) for key in keys if key[1] is DataType.TEXT):
+        if len(edges):
             tables += [own[~is_edge], reader.add_rows(_rows_of(reader, file, edges, keys))]
         else:
             tables.append(own)
@@ -44,7 +43,11 @@ def _rows_of(reader: DatabaseReader, file: FileSource, edges: Positions, keys: S
     times = edges[:, FIRST].copy()
     columns = {}
     for key in keys:
-        found = None if key[1] is DataType.TEXT else file.statistics(edges, key, ("first", "last"))
+        if key[1] is DataType.TEXT:
+            if not file.is_empty(edges, key):
+                columns[key] = _texts_of(reader, file, edges, key)
+            continue
+        found = file.statistics(edges, key, ("first", "last"))
         if found is None:
             continue
         # A series has a value in the row only if its own first or last point has that time.
@@ -57,3 +60,22 @@ def _rows_of(reader: DatabaseReader, file: FileSource, edges: Positions, keys: S
     places, counts = np.unique(edges[:, DEVICE], return_counts=True)
     devices = tuple(map(reader.devices.__getitem__, places.tolist()))
     return DeviceRows(devices, counts.cumsum().astype(ENDS), times, columns)
+
+
+def _texts_of(reader: DatabaseReader, file: FileSource, edges: Positions, key: ColumnKey) -> Column:
+    """Statistics have no strings, so this column is read. The index says in which row each edge lies."""
+    stored = file.reader.index.parts
+    values, valid = blank(len(edges), key[1]), np.ones(len(edges), np.bool_)
+    end = 0
+    for chunk in reader.chunks(edges):
+        begin, end = end, end + len(chunk.parts)
+        numbers = chunk.parts[:, NUMBER]
+        is_last = chunk.parts[:, FIRST] == stored.max_time[numbers]
+        rows = stored.first_row[numbers] + np.where(is_last, stored.rows[numbers] - 1, 0)
+        (column,) = file.columns(chunk.number, [key], keep=True)
+        assert column is not None, "the column has values"
+        chosen = column.where(rows)
+        values[begin:end] = chosen.values
+        if chosen.valid is not None:
+            valid[begin:end] = chosen.valid
+    return Column(values, valid)

@@ -133,6 +133,7 @@ class LastPointSearch:
         has_statistics = is_whole & (file is not None and file.has_statistics(parts[:, END] - parts[:, BEGIN]))
         all_rows_count = self.row_rule is not None and self.row_rule.are_all
         to_decode: dict[ColumnKey, _Wanted] = {}
+        of_last_rows: dict[ColumnKey, _Wanted] = {}
         for number, own in equal_numbers(points.series.key_of[wanted]):
             key, series, places = points.series.keys[number], wanted[own], part_of[own]
             if key == ROW and all_rows_count and is_whole[places].all():
@@ -141,10 +142,22 @@ class LastPointSearch:
                 to_decode[key] = _Wanted(series, places)
             elif key[1] is not DataType.TEXT and has_statistics[places].all():
                 self._keep_runs(series, file.statistics(parts[places], key, _LAST_VALUE), key[1])
+            elif is_whole[places].all() and file.is_filled(parts[places], key):
+                of_last_rows[key] = _Wanted(series, places)
             elif not file.is_empty(parts[places], key):
                 to_decode[key] = _Wanted(series, places)
         if to_decode:
             self._decode(reader, chunk, to_decode)
+        if of_last_rows:
+            self._take_last_rows(chunk, of_last_rows)
+
+    def _take_last_rows(self, chunk: Chunk, wanted: Mapping[ColumnKey, _Wanted]) -> None:
+        """For series with a value in the last row of their part. The index has its time, so no times are read."""
+        columns = chunk.source.columns(chunk.number, list(wanted), keep=True)
+        for (key, (series, places)), column in zip(wanted.items(), columns, strict=True):
+            assert column is not None, "the column is filled"
+            parts = chunk.parts[places]
+            self._keep_later(series, parts[:, LAST], column.where(parts[:, END] - 1).values, key[1])
 
     def _decode(self, reader: DatabaseReader, chunk: Chunk, wanted: Mapping[ColumnKey, _Wanted]) -> None:
         times, parts = chunk.source.times(chunk.number), chunk.parts

@@ -9,7 +9,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, SOURCE, WHOLE
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
@@ -39,11 +39,7 @@ class OrderedChunks:
             is_run = (begins[1:] == ends[:-1]).all()
             rows = slice(int(begins[0]), int(ends[-1])) if is_run else ranges(begins, ends - begins)
             found = zip(keys, visible_columns(self._reader, chunk, keys, keep=keep), strict=True)
-            columns = {
-                key: Column(column.values[rows], None if column.valid is None else column.valid[rows])
-                for key, column in found
-                if column is not None
-            }
+            columns = {key: column.where(rows).expanded() for key, column in found if column is not None}
             counts = (ends - begins).astype(ENDS)
             yield parts[:, DEVICE], DevicePage(counts, chunk.source.times(chunk.number)[rows], columns)
 

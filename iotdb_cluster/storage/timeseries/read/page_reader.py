@@ -206,11 +206,11 @@ class PageReader:
         for key, column in zip(keys, visible_columns(self.reader, chunk, keys), strict=True):
             if column is None:
                 continue
-            if column.valid is None:
-                builder.put(key, target, column.values[source])
+            chosen = column.where(source)
+            if chosen.valid is None:
+                builder.put(key, target, chosen.values)
             else:
-                has_value = column.valid[source]
-                builder.put(key, targets[has_value], column.values[source][has_value])
+                builder.put(key, targets[chosen.valid], chosen.values[chosen.valid])
         if self._scan.rows is not RowChoice.WITH_VALUES and self.columns.filter is None:
             exists = existing_rows(self.reader, chunk, self.columns.row_rule)
             builder.exists[target if exists is None else targets[exists[source]]] = True

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 import numpy as np
 
 from iotdb_cluster.storage.columns.filters import may_match
-from iotdb_cluster.storage.columns.frames import Points, merged_points
+from iotdb_cluster.storage.columns.frames import Column, Points, merged_points
 from iotdb_cluster.storage.columns.runs import Runs, RunStatistics
-from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.storage.columns.values import Times, Value, Values, python_value
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.format import Part
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
@@ -45,16 +45,38 @@ class WholePart:
         runs = Runs(start, rows)
         if not is_filled:
             return runs.statistics(reader.times(part, keep=True), reader.column(part, self.measurement), names)
-        values = reader.column(part, self.measurement).values if names else rows
-        return RunStatistics(start, rows, first, last, {name: runs.reduced(name, values) for name in names})
+        partials = runs.partials(reader.column(part, self.measurement), names) if names else {}
+        return RunStatistics(start, rows, first, last, partials)
 
     def bounds(self) -> tuple[Values, ...] | None:
         """The least and the greatest value. None without statistics."""
         is_known = self.reader.has_statistics(self.part.rows)
         return tuple(self.statistics(("least", "greatest")).partials.values()) if is_known else None
 
-    def points(self, *, keep: bool = False) -> Points:
-        return self.reader.points(self.part, self.measurement, keep=keep)
+    def points(self) -> Points:
+        return self.reader.column(self.part, self.measurement).present(self.reader.times(self.part, keep=True))
+
+    def rows_between(self, first: int, last: int, *, keep: bool) -> tuple[Times, Column]:
+        """The rows between two times, both included. The times stay cached, because other series have the same."""
+        times = self.reader.times(self.part, keep=True)
+        low = int(times.searchsorted(max(first, self.min_time), "left"))
+        high = int(times.searchsorted(min(last, self.max_time), "right"))
+        return times[low:high], self.reader.column(self.part, self.measurement, keep=keep).slice(low, high)
+
+    def last_between(self, first: int, last: int, *, keep: bool) -> tuple[int, Value] | None:
+        """The last point between two times, both included. They must overlap with the part."""
+        if self.max_time <= last and self.reader.is_filled(self.part, self.measurement):
+            # The last row has a value, and the index contains its time. So the times need not be read.
+            time, row = self.max_time, self.part.rows - 1
+            column = self.reader.column(self.part, self.measurement, keep=keep)
+        else:
+            times, column = self.rows_between(first, last, keep=keep)
+            rows = range(len(times)) if column.valid is None else column.valid.nonzero()[0]
+            if not len(rows):
+                return None
+            row = int(rows[-1])
+            time = int(times[row])
+        return time, python_value(column.slice(row, row + 1).values, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +99,12 @@ class Segment:
     def load(self) -> Points:
         if isinstance(self.source, Points):
             return self.source
+        if self.whole:
+            return self.source.points()
         # Other devices of the row group, or the next range of time, may follow. A slice would keep the whole column.
-        points = self.source.points(keep=self.whole is None).between(self.first, self.last)
-        return points if self.whole else Points(points.times.copy(), points.values.copy())
+        times, column = self.source.rows_between(self.first, self.last, keep=True)
+        points = column.present(times)
+        return Points(points.times.copy(), points.values.copy())
 
 
 def matching_spans(segments: Sequence[Segment], condition: Filter, data_type: DataType) -> list[Span]:

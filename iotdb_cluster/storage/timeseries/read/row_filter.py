@@ -12,7 +12,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.filters import compare, may_compare
+from iotdb_cluster.storage.columns.filters import compare_column, may_compare
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import NUMBERS
@@ -108,6 +108,6 @@ def _any_holds(tests: Sequence[_ColumnTest], columns: Mapping[ColumnKey, Column]
     for key, test in tests:
         column = columns.get(key)
         if column is not None:
-            holds = True if test.op is None else compare(test.op, column.values, key[1], test.constant)
+            holds = True if test.op is None else compare_column(test.op, column, key[1], test.constant)
             any_holds |= holds if column.valid is None else holds & column.valid
     return any_holds

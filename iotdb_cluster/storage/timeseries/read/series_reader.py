@@ -8,7 +8,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.filters import fulfilled, is_time_range, time_bounds
 from iotdb_cluster.storage.columns.frames import Points
-from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, Value, Values, python_value
+from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, Value, Values
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_left, spans_without
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Fill, Part
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
@@ -183,12 +183,10 @@ def _last_in_file(reader: FileReader, parts: list[Part], view: SeriesView, span:
     for part in reversed(parts):
         if part.max_time < low:
             break
-        if part.max_time <= high and reader.is_filled(part, view.measurement):
-            # The last row has a value, and the index contains its time. So the times need not be read.
-            return part.max_time, python_value(reader.column(part, view.measurement, keep=low == high).values, -1)
         if part.min_time <= high:
-            # A client that asks for one time usually asks for the next one, too.
-            point = reader.points(part, view.measurement, keep=low == high).between(low, high).last()
+            # A client that asks for one time usually asks for the next one, too. No statistics have the last string.
+            keep = low == high or view.data_type is DataType.TEXT
+            point = WholePart(reader, part, view.measurement).last_between(low, high, keep=keep)
             if point is not None:
                 return point
     return None

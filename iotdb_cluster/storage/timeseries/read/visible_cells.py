@@ -34,8 +34,8 @@ def visible_columns(
     columns = chunk.source.columns(chunk.number, keys, keep=keep)
     for at, hidden in enumerate(reader.hidden(chunk, keys)):
         column = columns[at]
-        if column is not None and hidden is not None:
-            columns[at] = Column(column.values, ~hidden if column.valid is None else column.valid & ~hidden)
+        if column is not None:
+            columns[at] = column.without(hidden)
     return columns
 
 

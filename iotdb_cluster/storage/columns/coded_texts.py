@@ -1,0 +1,67 @@
+"""Strings as a dictionary and a code for each row. Only the rows that a reader chooses become Python objects."""
+
+from dataclasses import dataclass
+from itertools import pairwise
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask, Points, Rows
+from iotdb_cluster.storage.columns.values import Times, Values, object_array
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class TextDictionary:
+    """Strings one after the other. That of a code lies from `offsets[code]` up to `offsets[code + 1]`."""
+
+    offsets: NDArray[np.int32]
+    data: bytes
+
+    def __len__(self) -> int:
+        return len(self.offsets) - 1
+
+    def entries(self) -> Values:
+        """The string of each code."""
+        data = self.data
+        return object_array([data[start:end] for start, end in pairwise(self.offsets.tolist())])
+
+    def decode(self, codes: Values) -> Values:
+        """The strings of some codes. This makes no more objects than there are codes, or entries."""
+        if len(codes) >= len(self):
+            return self.entries().take(codes)
+        data = self.data
+        bounds = zip(self.offsets[codes].tolist(), self.offsets[1:][codes].tolist(), strict=True)
+        return object_array([data[start:end] for start, end in bounds])
+
+
+class CodedTexts(Column):
+    """A TEXT column of a file. Each use of `values` decodes all its rows, so choose the rows first."""
+
+    __slots__ = ("codes", "dictionary")
+
+    def __init__(self, dictionary: TextDictionary, codes: Values, valid: Mask | None) -> None:
+        self.dictionary = dictionary
+        self.codes = codes
+        self.valid = valid
+
+    @property
+    def values(self) -> Values:  # type: ignore[override]
+        return self.dictionary.decode(self.codes)
+
+    @property
+    def size_bytes(self) -> int:
+        of_dictionary = COLUMN_BYTES + self.dictionary.offsets.nbytes + len(self.dictionary.data)
+        return of_dictionary + Column(self.codes, self.valid).size_bytes
+
+    def present(self, times: Times) -> Points:
+        coded = Column(self.codes, self.valid).present(times)
+        return Points(coded.times, self.dictionary.decode(coded.values))
+
+    def slice(self, low: int, high: int) -> Column:
+        return self.where(slice(low, high))
+
+    def where(self, keep: Rows) -> Column:
+        return CodedTexts(self.dictionary, self.codes[keep], None if self.valid is None else self.valid[keep])
+
+    def with_valid(self, valid: Mask | None) -> Column:
+        return CodedTexts(self.dictionary, self.codes, valid)
