@@ -72,6 +72,16 @@ def test_keep_spares_the_last_generation_from_before_the_loss(server):
     assert [5] == generations()
 
 
+def test_keep_spares_that_generation_and_its_files_even_if_it_is_damaged(server):
+    fill(server)
+    server.run("backup", "nightly")
+    only_copies = set(Path("nightly").rglob("*.parquet"))
+    lose_newest_file(server.node)
+    flip(next(Path("nightly").glob("generations/*")), 0.5)
+    assert "generation 1 is kept: it is damaged" in server.run("backup", "nightly", "--keep", 1)
+    assert only_copies <= set(Path("nightly").rglob("*.parquet"))
+
+
 def test_each_loss_keeps_a_generation_that_has_its_rows(server):
     fill(server)
     server.run("backup", "nightly")

@@ -13,6 +13,7 @@ from itertools import islice
 
 from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, number_of
 from iotdb_cluster.apps.backup.last_copies import last_copies
+from iotdb_cluster.apps.backup.parts import losses_in
 from iotdb_cluster.cluster.metagroup.backups import Origin
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import CommandRefused, Corruption
@@ -56,6 +57,7 @@ def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Co
     """Keep the newest readable generations, and those that are still needed. Returns a line about each older one.
 
     `state` is that of the cluster. It knows its unfinished restores, even if they could not write a marker.
+    A damaged generation may name any data file, which may be an only copy. So no file is removed while one is left.
     """
     oldest = min((number_of(each.name) for each in islice(archive.readable(on_damage), keep)), default=0)
     old = [name for name in archive.names() if number_of(name) < oldest]
@@ -67,14 +69,21 @@ def prune(archive: Archive, keep: int, state: MetaState, on_damage: Callable[[Co
         if name in archive.markers():
             reasons = _reasons_of_restores(archive, state) | reasons
             archive.place.write(path, content)
-    archive.remove_files_except(archive.readable(lambda damage: None))
     left = set(archive.names())
-    return [
+    lines = [
         f"generation {number_of(name)} is kept: {reasons.get(name, 'a restore needs it')}"
         if name in left
         else f"removed generation {number_of(name)}"
         for name in old
     ]
+    try:
+        archive.remove_files_except(map(archive.load, archive.names()))
+    except Corruption as damage:
+        lines.append(
+            f"no data file was removed, because {damage.path} is damaged, and may name the only copy of some points. "
+            "Their space is freed once that generation is removed"
+        )
+    return lines
 
 
 def _reasons_of_losses(archive: Archive) -> dict[str, str]:
@@ -82,10 +91,23 @@ def _reasons_of_losses(archive: Archive) -> dict[str, str]:
     advice: dict[str, list[str]] = {}
     for copy in last_copies(archive.readable(lambda damage: None)):
         advice.setdefault(copy.name, []).append(copy.advice(place))
+    for name in _damaged_before_a_loss(archive):
+        advice[name] = ["it is damaged, but its files may have the points that the cluster has lost with a data file"]
     return {
         name: f"{'. '.join(sentences)}. Once a newer backup has them, delete {place}/{GENERATIONS}/{name}"
         for name, sentences in advice.items()
     }
+
+
+def _damaged_before_a_loss(archive: Archive) -> Iterator[str]:
+    """Find the damaged generations that may be the last ones from before the loss of a data file."""
+    has_later_loss = False
+    for name in reversed(archive.names()):
+        try:
+            has_later_loss = any(map(losses_in, archive.load(name).databases.values())) or has_later_loss
+        except Corruption:
+            if has_later_loss:
+                yield name
 
 
 def _reasons_of_restores(archive: Archive, state: MetaState) -> dict[str, str]:

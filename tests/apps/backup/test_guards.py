@@ -90,6 +90,23 @@ def test_a_damaged_generation_does_not_count_as_a_kept_one(source, archive):
     assert {path_of(file) for file in whole.files} == archive.place.files_below(FILES)
 
 
+def test_no_data_file_is_removed_until_a_damaged_generation_has_aged_out(source, archive, tmp_path):
+    add_generation(source, archive)
+    damaged = add_generation(source, archive)
+    archive.place.write(f"{GENERATIONS}/{damaged.name}", b"cut off")
+    only_copy = tmp_path / FILES / "root.a" / f"{'0' * 32}.parquet"
+    only_copy.touch()
+
+    (line,) = prune(archive, 1, source.state, Mock())
+    assert line.startswith(f"no data file was removed, because {tmp_path}/{GENERATIONS}/{damaged.name} is damaged")
+    assert only_copy.exists()
+
+    newest = add_generation(source, archive)
+    keep_one(source, archive)
+    assert [newest.name] == archive.names()
+    assert not only_copy.exists()
+
+
 def test_pruning_removes_only_files_that_a_backup_has_written(source, archive, tmp_path):
     add_generation(source, archive)
     unused = tmp_path / FILES / "root.a" / f"{'0' * 32}.parquet"
