@@ -159,6 +159,17 @@ class SetDataType(Statement):
     data_type: str
 
 
+SeriesChange = DeleteData | DeleteTimeseries | SetDataType
+"""The statements that continuous queries and pipes may follow."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExplainEffects(QueryStatement):
+    """EXPLAIN CHANGES of such a statement."""
+
+    change: SeriesChange
+
+
 # ---- SHOW and COUNT
 
 

@@ -55,10 +55,16 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
     match parsed(text, schema.rules, session):
         case sql.DeleteData(patterns, first, last):
             count = _count(schema, _Removal(patterns, first, last))
-            return _confirmation(count, f"This deletes {count.points} of {count.series:,} series.")
+            message = f"This deletes {count.points} of {count.series:,} series."
+            return _confirmation(count, message, _effects_of(session, text))
         case sql.DeleteTimeseries(patterns):
             count = _count(schema, _Removal(patterns))
-            return _confirmation(count, f"This deletes {count.series:,} series with {count.points}.")
+            message = f"This deletes {count.series:,} series with {count.points}."
+            return _confirmation(count, message, _effects_of(session, text))
+        case sql.SetDataType(pattern, data_type) if effects := _effects_of(session, text):
+            series = schema.count([pattern])
+            message = f"This widens up to {series:,} series to {data_type}, which cannot be undone."
+            return Confirmation(series, " ".join([message, *effects]))
         case sql.DropDatabases(patterns):
             databases = schema.databases(patterns)
             count = _count(schema, _Removal([schema.below(each) for each in databases]))
@@ -73,6 +79,19 @@ def confirmation_for(session: Session, text: str) -> Confirmation | None:
         case Query(into=into) if into:
             return _of_into(session, text)
     return None
+
+
+def _effects_of(session: Session, text: str) -> list[str]:
+    """Ask the node which continuous queries and pipes would follow a statement. Returns whole sentences."""
+    try:
+        with session.query(f"EXPLAIN CHANGES {text}") as result:
+            return [f"{effect[0].upper()}{effect[1:]}." for (effect,) in result]
+    except RequestError as error:
+        if error.code == StatusCode.NO_PERMISSION_ERROR:
+            return []  # The statement itself will be refused.
+        # The statement has parsed here. So a node that cannot parse it has an earlier release.
+        cause = "the node has an earlier release" if error.code == StatusCode.SQL_PARSE_ERROR else error.message
+        return [f"It is unknown whether continuous queries or pipes follow this: {cause}."]
 
 
 def _of_into(session: Session, text: str) -> Confirmation | None:
@@ -99,8 +118,8 @@ def _of_into(session: Session, text: str) -> Confirmation | None:
     return Confirmation(len(replaced) + unreadable, " ".join(sentences)) if sentences else None
 
 
-def _confirmation(count: _Count, message: str) -> Confirmation:
-    return Confirmation(count.series, f"{message} {count.remark}".rstrip())
+def _confirmation(count: _Count, message: str, effects: Sequence[str] = ()) -> Confirmation:
+    return Confirmation(count.series, " ".join(filter(None, [message, count.remark, *effects])))
 
 
 def _of_ttl(session: Session, schema: SchemaLookup, path: str, ttl_ms: int | None) -> Confirmation | None:

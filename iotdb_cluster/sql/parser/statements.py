@@ -81,6 +81,13 @@ def _explain_changes(reader: Reader) -> Statement:
     return ExplainQuery(query, counts_changes=True)
 
 
+def _explain_effects(reader: Reader) -> Statement:
+    change = _statement(reader) if reader.next.key in ("DELETE", "DROP", "ALTER") else None
+    if not isinstance(change, sql.SeriesChange):
+        raise_semantic_error("EXPLAIN CHANGES needs a SELECT with INTO, a DELETE, DELETE TIMESERIES or SET DATA TYPE")
+    return sql.ExplainEffects(change)
+
+
 # ---- administration
 
 
@@ -192,6 +199,7 @@ _OF_2020 = _table({
 })  # fmt: skip
 _ALL = _OF_2020 + _table({
     "EXPLAIN CHANGES SELECT": _explain_changes,
+    "EXPLAIN CHANGES": _explain_effects,
     "CREATE STORAGE GROUP": schema.create_database,
     "CREATE ALIGNED TIMESERIES": schema.create_aligned,
     "DROP TIMESERIES": schema.delete_series,

@@ -26,7 +26,6 @@ from iotdb_cluster.types.datetimes import exact_time_text, time_text
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.jobs import JobState, JobTrouble
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.time_zones import zone_of
@@ -118,15 +117,6 @@ def warning_of_dropped_sources(state: MetaState, databases: Sequence[str]) -> st
         f"these pipes have ended with their database: {', '.join(names)}. Their centres keep what was sent, and get "
         "no new points until you start the sender once with --adopt"
     )
-
-
-def warning_of_deleted_series(state: MetaState, patterns: Sequence[str]) -> str:
-    """For DELETE TIMESERIES. Only the user of a pipe with --deletes expects the centre to follow."""
-    pipes = [pipe for pipe in state.pipes.outgoing if pipe.options.carries_deletes]
-    names = [pipe.name for pipe in pipes if overlap(patterns, [pipe.options.database + BELOW])]
-    if not names:
-        return ""
-    return f"DELETE TIMESERIES is not replicated, so the centres of these pipes keep the series: {', '.join(names)}"
 
 
 def warning_of_holding_pipes(node: NodeParts, rule: str) -> str:

@@ -8,11 +8,12 @@ from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
-from iotdb_cluster.sql.statements import AcceptClock
+from iotdb_cluster.sql.statements import AcceptClock, DeleteData
 from iotdb_cluster.types.datetimes import utc_text
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import FOR_EVER
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.wording import counted
 
 CONFIRMATION_MS = 15 * 60_000
@@ -77,10 +78,12 @@ def warning_of_ignored_jump(node: NodeParts, ttl_ms: int) -> str:
     )
 
 
-def check_now_for_delete(node: NodeParts) -> None:
+def check_now_for_delete(node: NodeParts, statement: DeleteData) -> None:
     """Raise `MetadataRefused` if `now()` may be far off. A nightly DELETE of old points would then delete all."""
     base = base_at(node.context, node.cluster, node.context.clock.wall_ns())
-    if base.is_in_doubt:
+    # A clock that is ahead widens a range only at its end, and one that is behind only at its start.
+    may_delete_more = statement.last != GREATEST_TIME if base.ahead_ms > 0 else statement.first != LEAST_TIME
+    if base.is_in_doubt and may_delete_more:
         raise MetadataRefused(
             f"nothing was deleted, because now() may be wrong: this node's clock shows {utc_text(base.clock_ms)}, but "
             f"the cluster trusts {utc_text(base.trusted_ms)}. Write a date instead of now(), or correct the clock. "

@@ -9,7 +9,6 @@ from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, READ_TI
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.widening import RoundedPoint, TypeChange, Widening
 from iotdb_cluster.sql.statements import SetDataType
-from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 from iotdb_cluster.types.widening import can_widen
 
@@ -40,7 +39,6 @@ class DataTypeChange:
                 continue
             if rounded:
                 raise self._refusal(self._why_rounded(rounded), changes)
-            self._warn_of_pipes()
             return
         raise self._refusal("somebody else changes these series at the same time: run the statement again", changes)
 
@@ -79,11 +77,3 @@ class DataTypeChange:
         changed = len(self._needed) - len(unchanged)
         outcome = f"{changed} of the {len(self._needed)} series have the new type" if changed else "Nothing was changed"
         return MetadataRefused(f"{cause}. {outcome}")
-
-    def _warn_of_pipes(self) -> None:
-        for pipe in self._node.cluster.ready_state().pipes.incoming:
-            if any(is_prefix(pipe.target.path, path) for path in self._needed):
-                self._update.warn(
-                    f"the pipe {pipe.name} writes to {self._rules.path_text(pipe.target.path)}, and leaves out a "
-                    "series whose type is narrower at its edge: make sure that the edge has the new type, too"
-                )

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import PathNotFound
-from iotdb_cluster.server.requests.pipes.statements import warning_of_deleted_series
 from iotdb_cluster.server.requests.statements.clock import check_now_for_delete
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
@@ -25,7 +24,7 @@ class DeleteStatements:
 
     async def delete_points(self, statement: sql.DeleteData) -> None:
         if statement.uses_now:
-            check_now_for_delete(self._node)
+            check_now_for_delete(self._node, statement)
         if statement.first > statement.last:
             self._update.warn("no time fulfils the condition, so nothing was deleted")
             return
@@ -60,7 +59,6 @@ class DeleteStatements:
             )
         self._update.affected += distinct
         await self._writes.delete_series(distinct, self._deadline, self._series)
-        self._update.warn(warning_of_deleted_series(self._update.node.cluster.ready_state(), distinct))
         self._update.warn_of_unmatched([pattern for pattern in targets if not targets[pattern]], "series")
 
     async def _unmatched(self, targets: Mapping[str, Sequence[str]]) -> list[str]:

@@ -11,7 +11,7 @@ import structlog
 
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
-from iotdb_cluster.server.query.answer import Answer
+from iotdb_cluster.server.query.answer import Answer, table_answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.cursors import OpenQueries, OpenQuery
 from iotdb_cluster.server.query.node_parts import NodeParts
@@ -30,6 +30,7 @@ from iotdb_cluster.server.requests.refusals import record_refusals, show_refused
 from iotdb_cluster.server.requests.sessions import Session, Sessions
 from iotdb_cluster.server.requests.statements.accounts import AccountStatements
 from iotdb_cluster.server.requests.statements.continuous_queries import show_continuous_queries, show_losses
+from iotdb_cluster.server.requests.statements.dependants import effects_of
 from iotdb_cluster.server.requests.statements.dialect_warnings import DialectComparison, dialect_warnings
 from iotdb_cluster.server.requests.statements.heavy_statements import HeavyStatements, value_count_of
 from iotdb_cluster.server.requests.statements.running_queries import RunningQueries
@@ -39,6 +40,7 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.tree import ExplainQuery, Query
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.time_zones import zone_of
 
 log = structlog.get_logger()
@@ -198,6 +200,11 @@ class Statements:
             accounts = AccountStatements(self._node)
             answer = accounts.current_answer if session.rules.has_current_privileges else accounts.answer
             return answer(statement, state.accounts)
+        if isinstance(statement, sql.ExplainEffects):
+            permissions.check(statement.change)
+            finder = CatalogReader(self._node, context)
+            effects = await effects_of(statement.change, await finder.sync_meta(), finder, session.rules)
+            return table_answer([("Effect", DataType.TEXT)], [(effect,) for effect in effects])
         if isinstance(statement, sql.Show):
             if isinstance(statement.filter, sql.TimeFilter):
                 permissions.require(READ_TIMESERIES, statement.patterns)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from iotdb_cluster.errors import AliasExists, PathNotFound, RequestError, SeriesExists, StatusCode, StorageGroupUnknown
 from iotdb_cluster.protocol.payloads.plans import encode_plan
+from iotdb_cluster.server.requests.statements.dependants import effect_of_lost_alias
 from iotdb_cluster.server.requests.statements.tags import altered
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import statements as sql
@@ -52,10 +53,14 @@ class SeriesStatements:
         if before is None:
             raise PathNotFound(f"Path [{path}] does not exist")
         after = replace(before, props=altered(before.props, statement))
-        if dict(after.props).get(ALIAS) != dict(before.props).get(ALIAS):
+        former_alias = dict(before.props).get(ALIAS)
+        changes_alias = dict(after.props).get(ALIAS) != former_alias
+        if changes_alias:
             await self._check_alias(after, "The alias is duplicated with the name or alias of other measurement")
         plan = ChangePropertiesPlan(path, before.props, after.props)
         await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, encode_plan(plan), self._deadline)
+        if changes_alias and former_alias:
+            self._warn(effect_of_lost_alias(self._node.cluster.ready_state(), before.path, former_alias))
 
     async def _check_database_of(self, path: str) -> None:
         cluster = self._node.cluster

@@ -1,6 +1,7 @@
 """What the parts of one statement that changes something share."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 import structlog
@@ -9,7 +10,9 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.sessions import Session
+from iotdb_cluster.server.requests.statements.dependants import effects_of
 from iotdb_cluster.server.requests.writes import Writes
+from iotdb_cluster.sql.statements import SeriesChange
 
 log = structlog.get_logger()
 
@@ -33,6 +36,15 @@ class UpdateContext:
         if text:
             self.warnings.append(text)
             log.warning("statement_warning", warning=text, user=self.session.user)
+
+    @asynccontextmanager
+    async def warning_of_dependants(self, statement: SeriesChange) -> AsyncIterator[None]:
+        """For the block that executes a statement. If it changes any series, the user learns what follows that."""
+        effects = await effects_of(statement, self.node.cluster.ready_state(), self.finder, self.session.rules)
+        yield
+        if self.affected:
+            for effect in effects:
+                self.warn(effect)
 
     def warn_of_unmatched(self, patterns: Sequence[str], kind: str) -> None:
         for pattern in patterns:

@@ -121,9 +121,11 @@ class UpdateExecutor:
             case sql.InsertRows():
                 await InsertStatements(update).insert_one(statement)
             case sql.DeleteData():
-                await DeleteStatements(update).delete_points(statement)
+                async with update.warning_of_dependants(statement):
+                    await DeleteStatements(update).delete_points(statement)
             case sql.DeleteTimeseries(patterns):
-                await DeleteStatements(update).delete_series(patterns)
+                async with update.warning_of_dependants(statement):
+                    await DeleteStatements(update).delete_series(patterns)
             case sql.CreateDatabase():
                 await self._databases.create(statement)
             case sql.AlterDatabase():
@@ -143,7 +145,8 @@ class UpdateExecutor:
             case sql.UpsertLike():
                 await upsert_like(update, statement)
             case sql.SetDataType():
-                await DataTypeChange(update, statement).carry_out()
+                async with update.warning_of_dependants(statement):
+                    await DataTypeChange(update, statement).carry_out()
             case sql.StatementSequence(statements):
                 for each in statements:
                     await self.carry_out(each)

@@ -1,0 +1,53 @@
+"""Finds the continuous queries and pipes that follow a change of some series.
+
+See docs/internals/retention.md, "Dependants".
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.types.patterns import BELOW, overlap
+
+
+class Dependants(NamedTuple):
+    """What reads or writes some series. Each tuple is sorted by name."""
+
+    readers: tuple[ContinuousQuery, ...]
+    """The queries that read the series themselves."""
+    followers: tuple[ContinuousQuery, ...]
+    """The readers, and the queries of all further tiers, which read their results."""
+    writers: tuple[ContinuousQuery, ...]
+    """The queries whose results the series are."""
+    senders: tuple[Pipe, ...]
+    """The pipes that send the series themselves."""
+    following_pipes: tuple[Pipe, ...]
+    """The senders, and the pipes that send the results of a follower."""
+    receivers: tuple[IncomingPipe, ...]
+    """The pipes that write the series here, at their centre."""
+
+
+def dependants_of(state: MetaState, patterns: Sequence[str]) -> Dependants:
+    """The patterns are those of the current dialect. Only names are compared, so no series is listed."""
+    queries = state.continuous_queries
+    pipes = state.pipes
+    readers = tuple(query for query in queries.queries if overlap(query.reads, patterns))
+    followers = tuple(
+        query for query in queries.queries if any(source in readers for source in (query, *queries.upstream_of(query)))
+    )
+    changed = [*patterns, *(pattern for query in followers for pattern in query.writes)]
+    return Dependants(
+        readers=readers,
+        followers=followers,
+        writers=tuple(query for query in queries.queries if overlap(query.writes, patterns)),
+        senders=_senders_of(pipes, patterns),
+        following_pipes=_senders_of(pipes, changed),
+        receivers=tuple(pipe for pipe in pipes.incoming if overlap(patterns, [pipe.target.path + BELOW])),
+    )
+
+
+def _senders_of(pipes: Pipes, patterns: Sequence[str]) -> tuple[Pipe, ...]:
+    return tuple(pipe for pipe in pipes.outgoing if overlap(patterns, [pipe.options.database + BELOW]))

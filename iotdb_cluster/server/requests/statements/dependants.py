@@ -1,0 +1,129 @@
+"""Tells the author of a change which continuous queries and pipes follow it.
+
+A statement warns with these sentences after it has run. EXPLAIN CHANGES returns them beforehand, so that the prompt and
+the console can put them into their question.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import assert_never
+
+from iotdb_cluster.cluster.controllers.retention.dependants import Dependants, dependants_of
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe
+from iotdb_cluster.cluster.metagroup.state import MetaState
+from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.sql.rules import Rules
+from iotdb_cluster.types.paths import ROOT, WILDCARD, node_of, series_path, split_series
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, WILDCARDS
+from iotdb_cluster.types.schema import ALIAS
+
+
+async def find_dependants(
+    state: MetaState, finder: CatalogReader, patterns: Sequence[str], *, matches_below: bool = False
+) -> Dependants:
+    """Find what depends on the series of a statement. Call it before the change, which may remove their aliases."""
+    named = [pattern for pattern in patterns if pattern != ROOT]
+    below = [pattern + BELOW for pattern in patterns if matches_below and not pattern.endswith(ANY_NODES)]
+    found = dependants_of(state, [*named, *below])
+    # The statement may name a series by its alias, and a query by its measurement, or the other way round.
+    # That matters only if a query names another series of the same devices, so the schema is rarely read.
+    with_names = [pattern for pattern in named if split_series(pattern)[1] not in WILDCARDS]
+    siblings = [_renamed(pattern, WILDCARD) for pattern in with_names]
+    if dependants_of(state, [*named, *below, *siblings]) == found:
+        return found
+    synonyms: set[str] = set()
+    for pattern, matches in (await finder.named(with_names)).items():
+        for series in matches:
+            synonyms.add(_renamed(pattern, split_series(series.path)[1]))
+            if alias := dict(series.schema.props).get(ALIAS):
+                synonyms.add(_renamed(pattern, node_of(alias)))
+    return dependants_of(state, [*named, *below, *sorted(synonyms)])
+
+
+async def effects_of(statement: sql.SeriesChange, state: MetaState, finder: CatalogReader, rules: Rules) -> list[str]:
+    """Say what a statement does to results and to centres, in a sentence for each kind of dependant."""
+    match statement:
+        case sql.DeleteData(patterns, first, last):
+            if first > last:
+                return []
+            dependants = await find_dependants(state, finder, patterns, matches_below=rules.matches_below)
+            return list(_of_deleted_points(dependants))
+        case sql.DeleteTimeseries(patterns):
+            dependants = await find_dependants(state, finder, patterns, matches_below=rules.matches_below)
+            return list(_of_deleted_series(dependants))
+        case sql.SetDataType(pattern):
+            return list(_of_widening(await find_dependants(state, finder, [pattern]), rules))
+        case _:
+            assert_never(statement)
+
+
+def effect_of_lost_alias(state: MetaState, path: str, alias: str) -> str:
+    """Name the queries that find a series only by the alias that it has lost. Empty if there are none."""
+    by_alias = dependants_of(state, [_renamed(path, node_of(alias))]).readers
+    by_measurement = dependants_of(state, [path]).readers
+    stopped = [query for query in by_alias if query not in by_measurement]
+    if not stopped:
+        return ""
+    return (
+        f"these continuous queries name the series by its former alias {alias}, and no longer read it: "
+        f"{_names(stopped)}. Drop them, and create them again with the measurement"
+    )
+
+
+def _of_deleted_points(dependants: Dependants) -> Iterator[str]:
+    if dependants.followers:
+        yield (
+            f"these continuous queries follow a DELETE, and change or remove their results in its time range: "
+            f"{_names(dependants.followers)}. A TTL frees space without touching them"
+        )
+    if pipes := [pipe for pipe in dependants.following_pipes if pipe.options.carries_deletes]:
+        yield f"these pipes follow a DELETE, and delete at their centres, too: {_names(pipes)}"
+    yield from _of_sources(dependants)
+
+
+def _of_deleted_series(dependants: Dependants) -> Iterator[str]:
+    # The results of a writer are deleted by the same statement.
+    if queries := [query for query in dependants.followers if query not in dependants.writers]:
+        yield (
+            f"the results that these continuous queries have stored for the series stay: {_names(queries)}. To carry "
+            "them along to a new name or type, see docs/corrections.md"
+        )
+    # Only the user of a pipe with --deletes expects the centre to follow.
+    if pipes := [pipe for pipe in dependants.senders if pipe.options.carries_deletes]:
+        yield f"DELETE TIMESERIES is not replicated, so the centres of these pipes keep the series: {_names(pipes)}"
+    yield from _of_sources(dependants)
+
+
+def _of_sources(dependants: Dependants) -> Iterator[str]:
+    """Deleted points may come back from whatever has written them, but only in part."""
+    if dependants.writers:
+        yield (
+            "these continuous queries write the series, and can compute only those results again whose raw points "
+            f"still exist: {_names(dependants.writers)}"
+        )
+    if dependants.receivers:
+        yield (
+            "these pipes write the series, and can send only those points again that their edges still have: "
+            f"{_names(dependants.receivers)}"
+        )
+
+
+def _of_widening(dependants: Dependants, rules: Rules) -> Iterator[str]:
+    if dependants.followers:
+        yield f"these continuous queries widen their results, too, if those need it: {_names(dependants.followers)}"
+    if dependants.following_pipes:
+        yield f"these pipes widen the series at their centres, too: {_names(dependants.following_pipes)}"
+    for pipe in dependants.receivers:
+        yield (
+            f"the pipe {pipe.name} writes to {rules.path_text(pipe.target.path)}, and leaves out a series whose type "
+            "is narrower at its edge: make sure that the edge has the new type, too"
+        )
+
+
+def _renamed(pattern: str, last_node: str) -> str:
+    return series_path(split_series(pattern)[0], last_node)
+
+
+def _names(dependants: Iterable[ContinuousQuery | Pipe | IncomingPipe]) -> str:
+    return ", ".join(dependant.name for dependant in dependants)
