@@ -17,6 +17,7 @@ from iotdb_cluster.apps.line_protocol.regular_lines import regular_lines
 from iotdb_cluster.apps.line_protocol.values import HIDDEN, INT64, LineRefused, offsets_in, shown, values_of
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.mistaken_units import mistaken_units
+from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.precision import Precision, wrong_unit
 
@@ -173,7 +174,7 @@ def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
     count, refused = len(split.lines) + len(split.refused), split.refused
     if not split.lines:
         nothing = np.empty(0, np.int64)
-        return Batch(MixedRows((), nothing, (), nothing, nothing, nothing, ()), (), refused, count)
+        return Batch(MixedRows((), nothing, Shapes.of(()), nothing, nothing, nothing, ()), (), refused, count)
     numbers, heads, fields, time_texts = zip(*split.lines, strict=True)
     offsets = offsets_in(fields)
     if offsets is None:
@@ -200,9 +201,10 @@ def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
 def _only_written(batch: Batch, left_out: Sequence[int]) -> Batch:
     """Remove the rows without a value, and those at the positions `left_out`."""
     rows = batch.rows
-    if all(rows.shapes) and not left_out:
+    widths = rows.shapes.widths
+    if widths.all() and not left_out:
         return batch
-    is_written = np.array(list(map(bool, rows.shapes)))[rows.shape_of]
+    is_written = widths[rows.shape_of] > 0
     is_written[list(left_out)] = False
     kept = is_written.nonzero()[0]
     return Batch(rows.take(kept), [batch.line_numbers[row] for row in kept.tolist()], batch.refused, batch.line_count)

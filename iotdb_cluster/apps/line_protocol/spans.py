@@ -33,10 +33,22 @@ def joined_between(text: Text, starts: Offsets, ends: Offsets) -> tuple[memoryvi
 
 def distinct_parts(text: memoryview, bounds: NDArray[np.int32]) -> tuple[list[bytes], Offsets]:
     """The different parts between consecutive bounds, in their order, and the position of each part among these."""
+    distinct, numbers = _numbered(text, bounds)
+    return distinct.to_pylist(), numbers
+
+
+def first_of_equal_parts(text: memoryview, bounds: NDArray[np.int32]) -> tuple[Offsets, Offsets]:
+    """Like `distinct_parts`, but it returns the position of the first of equal parts instead of its bytes."""
+    distinct, numbers = _numbered(text, bounds)
+    # Parts are numbered in the order in which they first come.
+    return np.maximum.accumulate(numbers).searchsorted(np.arange(len(distinct))), numbers
+
+
+def _numbered(text: memoryview, bounds: NDArray[np.int32]) -> tuple[Any, Offsets]:
     count = len(bounds) - 1
     parts = pa.Array.from_buffers(pa.binary(), count, [None, pa.py_buffer(bounds), pa.py_buffer(text)])
     encoded = parts.dictionary_encode()
-    return encoded.dictionary.to_pylist(), np.frombuffer(encoded.indices.buffers()[1], np.int32, count).astype(np.intp)
+    return encoded.dictionary, np.frombuffer(encoded.indices.buffers()[1], np.int32, count).astype(np.intp)
 
 
 def _with_gaps(text: Text, starts: Offsets, ends: Offsets, validity: Any) -> Any:

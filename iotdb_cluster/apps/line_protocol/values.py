@@ -4,14 +4,23 @@ import math
 import re
 import struct
 from collections.abc import Sequence
+from itertools import compress
 from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from iotdb_cluster.apps.line_protocol.spans import Offsets, distinct_parts, joined_between, numbers_between
-from iotdb_cluster.client.tables.mixed_rows import Field, Shape
+from iotdb_cluster.apps.line_protocol.spans import (
+    Offsets,
+    distinct_parts,
+    first_of_equal_parts,
+    joined_between,
+    numbers_between,
+)
+from iotdb_cluster.client.tables.mixed_rows import Field
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision
@@ -56,9 +65,9 @@ _IS_DIGIT = np.isin(np.arange(256), list(b"0123456789"))
 _COMMA, _EQUALS, _QUOTE, _LINE_END, _MINUS = b',="\n-'
 _SHOWN_CHARACTERS = 80
 
-_SHAPES: BoundedCache[bytes, Shape] = BoundedCache(16 * 1024 * 1024)
-"""By the names and type letters of a line, such as `a=d,b=i`. The limit is in bytes."""
-_BYTES_PER_FIELD = 150
+_FIELDS: BoundedCache[bytes, Field] = BoundedCache(16 * 1024 * 1024)
+"""By the name and the type letter, such as `a=d`. The limit is in bytes."""
+_BYTES_PER_FIELD = 250
 
 
 class LineRefused(ValueError):
@@ -76,9 +85,9 @@ def shown(text: str) -> str:
 
 
 class Values(NamedTuple):
-    """The fields of some lines, as `MixedRows` has them. An empty shape means that the line is not written."""
+    """The fields of some lines, as `MixedRows` has them. A line whose values are all skipped is not written."""
 
-    shapes: list[Shape]
+    shapes: Shapes[Field]
     shape_of: NDArray[np.intp]
     starts: NDArray[np.intp]
     numbers: NDArray[np.int64]
@@ -147,8 +156,11 @@ def values_of(fields: FieldOffsets, cluster: Precision) -> Values:
     lettered = np.frombuffer(text, np.uint8).copy()
     lettered[starts] = letters
     joined, field_bounds = joined_between(lettered, befores, starts + 1)
-    forms, shape_of = distinct_parts(joined, field_bounds.take(bounds))
-    shapes = [_SHAPES.get(form[1:]) or _shape_of(form[1:]) for form in forms]
+    samples, shape_of = first_of_equal_parts(joined, field_bounds.take(bounds))
+    lengths = bounds[samples + 1] - bounds[samples]
+    listed = ranges(bounds[samples], lengths)
+    forms, form_of = distinct_parts(*joined_between(lettered, befores[listed] + 1, starts[listed] + 1))
+    shapes = _shapes_of(forms, form_of, np.append(0, lengths.cumsum()))
     return Values(shapes, shape_of, bounds[:-1], numbers, refused | malformed)
 
 
@@ -166,14 +178,19 @@ def _name_of(hidden: bytes) -> str:
     return hidden.translate(_UNHIDDEN).decode()
 
 
-def _shape_of(form: bytes) -> Shape:
-    pairs = [pair.split(b"=") for pair in form.split(b",")]
-    last = {name: at for at, (name, letter) in enumerate(pairs) if letter[0] != _NO_VALUE}
-    shape = tuple(
-        Field(node_of(_name_of(name)), *_TYPES[letter[0]]) if last.get(name) == at else None
-        for at, (name, letter) in enumerate(pairs)
-    )
-    return _SHAPES.put(form, shape, 2 * len(form) + _BYTES_PER_FIELD * len(shape)) if last else ()
+def _shapes_of(forms: Sequence[bytes], form_of: Offsets, bounds: Offsets) -> Shapes[Field]:
+    """`forms` are distinct, such as `a=d`. If a line has a name twice, the last value counts."""
+    fields = list(filter(None, map(_FIELDS.get, forms)))
+    if len(fields) < len(forms):
+        has_value = np.array([form[-1] != _NO_VALUE for form in forms])
+        fields = [_FIELDS.get(form) or _field_of(form) for form in compress(forms, has_value)]
+        form_of = np.where(has_value, has_value.cumsum() - 1, SKIPPED)[form_of]
+    return Shapes(fields, form_of, bounds).with_last_of_each([each.name for each in fields])
+
+
+def _field_of(form: bytes) -> Field:
+    field = Field(node_of(_name_of(form[:-2])), *_TYPES[form[-1]])
+    return _FIELDS.put(form, field, 2 * len(form) + _BYTES_PER_FIELD)
 
 
 def _plain_values(text: bytes, starts: Offsets, ends: Offsets) -> tuple[NDArray[np.uint8], NDArray[np.int64]]:

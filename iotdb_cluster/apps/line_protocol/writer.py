@@ -95,7 +95,7 @@ class LineWriter:
         if doubtful:
             is_done[:] = [device not in doubtful for device in rows.devices]
         errors |= {int(places[row]): error for row, error in refused.items() if is_done[row]}
-        widths = np.array([len(shape) - shape.count(None) for shape in rows.shapes], np.intp)[rows.shape_of]
+        widths = rows.shapes.widths[rows.shape_of]
         widths[list(refused)] = 0
         outcome.points += int(widths[is_done].sum())
         if doubtful:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.client.tables.mixed_rows import MixedRows, Shape
+from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.schema import DataType
 
@@ -52,6 +53,7 @@ class RowBuilder:
     def rows_at(self, times: Times) -> MixedRows:
         """All rows, with one time for each."""
         shape_of = np.array([row.shape_number for row in self._rows], np.intp)
-        widths = np.array([len(shape) for shape in self.shapes], np.intp)[shape_of]
+        shapes = Shapes.of(self.shapes)
+        widths = shapes.lengths[shape_of]
         numbers = np.frombuffer(b"".join([row.packed for row in self._rows]), np.int64)
-        return MixedRows(self._devices, times, self.shapes, shape_of, np.cumsum(widths) - widths, numbers, self._texts)
+        return MixedRows(self._devices, times, shapes, shape_of, np.cumsum(widths) - widths, numbers, self._texts)

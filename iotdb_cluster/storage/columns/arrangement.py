@@ -1,0 +1,140 @@
+"""Arranges rows that differ as blocks, for clients and nodes alike (docs/internals/writes.md, "Blocks").
+
+The rows of a device keep their order, also from block to block.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.block_layouts import BlockLayout, TableLayout
+from iotdb_cluster.storage.columns.blocks import ENDS, Positions
+from iotdb_cluster.storage.columns.frames import last_of_equal
+from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes
+from iotdb_cluster.types.block import ColumnHead
+
+OWN_TABLE_VALUES = 400
+"""Devices with the same fields get a table of their own if they have so many values."""
+VALUES_PER_COLUMN = 8
+CELLS_PER_VALUE = 4
+"""A table has at least so many values for each column, and at most so many cells for each value."""
+FEW_COLUMNS = 64
+"""Rows that all have the same few fields are a table, however few the rows are. These fields keep their order."""
+SMALL_TABLE_CELLS = 4_096
+"""A table of this size may have any number of empty cells."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShapedRows:
+    """The devices and fields of rows, without their times and values."""
+
+    devices: Sequence[str]
+    shapes: Shapes[ColumnHead]
+    """The shape of a row writes at least one value, and has each name once."""
+    shape_of: Positions
+    starts: Positions
+    """Where the values of each row begin among those of all rows."""
+
+
+def arranged(rows: ShapedRows, *, only: Sequence[int] | None = None) -> list[BlockLayout]:
+    """The layouts of the blocks for all rows, or for `only` those at some ascending positions."""
+    order = sorted(range(len(rows.devices)) if only is None else only, key=rows.devices.__getitem__)
+    if not order:
+        return []
+    return list(_Arranger(rows, order).layouts())
+
+
+class _Arranger:
+    """Its arrays have the rows sorted by device. *Members* are ascending positions in them."""
+
+    def __init__(self, rows: ShapedRows, order: Sequence[int]) -> None:
+        self._shapes = rows.shapes
+        self._order = np.fromiter(order, np.intp, len(order))
+        self._shape_of = rows.shape_of[self._order]
+        self._starts = rows.starts[self._order]
+        devices = tuple(map(rows.devices.__getitem__, order))
+        self._paths = devices
+        self._ends = np.arange(1, len(devices) + 1, dtype=ENDS)
+        if len(set(devices)) < len(devices):
+            end_by_device = dict(zip(devices, range(1, len(devices) + 1), strict=True))
+            self._paths = tuple(end_by_device)
+            self._ends = np.fromiter(end_by_device.values(), ENDS, len(end_by_device))
+
+    def layouts(self) -> Iterator[BlockLayout]:
+        everything = np.arange(len(self._order))
+        if len(self._shapes) == 1:
+            yield from self._together(everything)
+            return
+        kinds = self._kinds
+        by_kind = np.argsort(kinds, kind="stable")
+        ends = last_of_equal(kinds[by_kind]).nonzero()[0] + 1
+        heights = np.diff(ends, prepend=0)
+        samples = by_kind[ends - 1]
+        values = heights * self._shapes.widths[self._shape_of[samples]]
+        has_own = (kinds[samples] != 0) & (heights >= VALUES_PER_COLUMN) & (values >= OWN_TABLE_VALUES)
+        for end, height in zip(ends[has_own].tolist(), heights[has_own].tolist(), strict=True):
+            yield from self._together(by_kind[end - height : end])
+        others = by_kind[~has_own.repeat(heights)]
+        if len(others):
+            yield from self._together(np.sort(others))
+
+    @cached_property
+    def _places(self) -> Positions:
+        """For each row, the position of its device in `_paths`."""
+        return np.arange(len(self._paths)).repeat(np.diff(self._ends, prepend=0))
+
+    @cached_property
+    def _kinds(self) -> Positions:
+        """For each row, a hash of the set of its fields. It is 0 for the devices whose rows differ in that.
+
+        The hash only chooses the blocks. If two sets have the same one, their table has gaps.
+        """
+        mixed = (self._shapes.numbers - SKIPPED) * 0x1E37_79B9_7F4A_7C15
+        mixed = (mixed ^ (mixed >> 31)) * 0x3F58_476D_1CE4_E5B9
+        kinds = self._shapes.sums(mixed ^ (mixed >> 29))[self._shape_of]
+        if len(self._paths) < len(kinds):
+            is_mixed = np.zeros(len(self._paths), np.bool_)
+            is_mixed[self._places[kinds != kinds[self._ends - 1][self._places]]] = True
+            kinds[is_mixed[self._places]] = 0
+        return kinds
+
+    def _together(self, members: Positions) -> Iterator[BlockLayout]:
+        """One block for some rows. If most of its cells would be empty, several blocks."""
+        shape_of, starts = self._shape_of[members], self._starts[members]
+        if len(self._shapes) == 1 or (shape_of == shape_of[0]).all():
+            shape = self._shapes[shape_of[0]]
+            if len(shape) <= FEW_COLUMNS:
+                offsets = np.array([[at] for at, field in enumerate(shape) if field])
+                yield TableLayout(*self._rows_of(members), starts + offsets, tuple(filter(None, shape)))
+                return
+        row_of, number_of, positions = self._shapes.cells(shape_of, starts)
+        used = np.bincount(number_of).nonzero()[0]
+        fields = list(map(self._shapes.fields.__getitem__, used.tolist()))
+        field_of = np.empty(used[-1] + 1, np.intp)
+        field_of[used] = np.arange(len(used))
+        field_of = field_of[number_of]
+        if self._is_table(len(members), fields, len(positions)):
+            yield TableLayout.of_cells(*self._rows_of(members), fields, (row_of, field_of, positions))
+        else:
+            # Similar devices stay together. All rows of a device have the same kind, so they keep their order.
+            by_kind = members[np.argsort(self._kinds[members], kind="stable")]
+            for half in np.array_split(by_kind, 2):
+                yield from self._together(np.sort(half))
+
+    def _is_table(self, rows: int, fields: Sequence[ColumnHead], values: int) -> bool:
+        cells = rows * len(fields)
+        return cells <= max(SMALL_TABLE_CELLS, CELLS_PER_VALUE * values)
+
+    def _rows_of(self, members: Positions) -> tuple[tuple[str, ...], bytes, Positions]:
+        """The devices of a block, the ends of their rows, and the positions that the rows had in the request."""
+        if len(members) == len(self._order):
+            return self._paths, self._ends.tobytes(), self._order
+        if len(self._paths) == len(self._order):
+            places, ends = members, self._ends[: len(members)]
+        else:
+            places = self._places[members]
+            ends = last_of_equal(places).nonzero()[0].astype(ENDS) + 1
+            places = places[ends - 1]
+        return tuple(map(self._paths.__getitem__, places.tolist())), ends.tobytes(), self._order[members]

@@ -1,0 +1,104 @@
+"""The fields of rows that differ from each other.
+
+A *shape* is the list of fields of a row. A request may have as many shapes as rows, but it has far fewer different
+fields than values. So each field is an object, and the shapes are only arrays of their numbers.
+"""
+
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass
+from itertools import accumulate, chain
+from typing import Generic, TypeVar
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.frames import last_of_equal, ranges
+from iotdb_cluster.storage.columns.runs import Positions
+
+F_co = TypeVar("F_co", bound=Hashable, covariant=True)
+
+SKIPPED = -1
+"""The number in the place of a value that is not written."""
+
+
+@dataclass(frozen=True, slots=True)
+class Shapes(Generic[F_co]):
+    """Lists of fields. Shape i has the numbers from `bounds[i]` to `bounds[i + 1]` of `numbers`."""
+
+    fields: Sequence[F_co]
+    numbers: Positions
+    """Positions in `fields`, or `SKIPPED`."""
+    bounds: Positions
+
+    @classmethod
+    def of(cls, shapes: Sequence[Sequence[F_co | None]]) -> "Shapes[F_co]":
+        """Number the fields of some lists. None skips a value."""
+        listed = list(chain.from_iterable(shapes))
+        fields = [each for each in dict.fromkeys(listed) if each is not None]
+        number_of = dict[F_co | None, int](zip(fields, range(len(fields)), strict=True))
+        number_of[None] = SKIPPED
+        numbers = np.array(list(map(number_of.__getitem__, listed)), np.intp)
+        return cls(fields, numbers, np.array(list(accumulate(map(len, shapes), initial=0)), np.intp))
+
+    def __len__(self) -> int:
+        return len(self.bounds) - 1
+
+    def __getitem__(self, shape: int | np.intp) -> tuple[F_co | None, ...]:
+        numbers = self.numbers[self.bounds[shape] : self.bounds[shape + 1]].tolist()
+        return tuple([None if number == SKIPPED else self.fields[number] for number in numbers])
+
+    @property
+    def lengths(self) -> Positions:
+        """The number of values of each shape, with the skipped ones."""
+        return self.bounds[1:] - self.bounds[:-1]
+
+    @property
+    def widths(self) -> Positions:
+        """The number of values that each shape writes."""
+        is_written = self.numbers != SKIPPED
+        return self.lengths if is_written.all() else self.sums(is_written)
+
+    def sums(self, amounts: np.ndarray) -> Positions:
+        """For each shape, the sum of `amounts`, which has an item for each of `numbers`. It wraps around."""
+        totals = np.zeros(len(amounts) + 1, np.intp)
+        np.cumsum(amounts, out=totals[1:])
+        at_bounds = totals[self.bounds]
+        return at_bounds[1:] - at_bounds[:-1]
+
+    def cells(self, shape_of: Positions, starts: Positions) -> tuple[Positions, Positions, Positions]:
+        """For each written value of some rows: its row, the number of its field, and its position among all values.
+
+        Row i has the shape `shape_of[i]`, and its values begin at `starts[i]`.
+        """
+        begins = self.bounds[shape_of]
+        lengths = self.bounds[shape_of + 1] - begins
+        listed = ranges(begins, lengths)
+        rows, numbers = np.arange(len(shape_of)).repeat(lengths), self.numbers[listed]
+        positions = listed + (starts - begins).repeat(lengths)
+        is_written = numbers != SKIPPED
+        if is_written.all():
+            return rows, numbers, positions
+        return rows[is_written], numbers[is_written], positions[is_written]
+
+    def repeated(self, names: Iterable[str]) -> Positions:
+        """The positions in `numbers` after which their shape has the same name again. `names` are those of `fields`."""
+        places: dict[str, int] = {}
+        name_of = [places.setdefault(name, len(places)) for name in names]
+        if len(places) == len(name_of) and len(set(self.numbers[: len(places) + 1].tolist())) == len(self.numbers):
+            return self.numbers[:0]  # No name comes twice in all shapes together.
+        written = np.flatnonzero(self.numbers != SKIPPED)
+        firsts_of_shapes = (np.arange(len(self)) * len(places)).repeat(self.lengths)
+        keys = firsts_of_shapes[written] + np.array(name_of, np.intp)[self.numbers[written]]
+        # Names hardly ever repeat, and sorting is much faster than finding the order.
+        if last_of_equal(np.sort(keys)).all():
+            return written[:0]
+        order = np.argsort(keys, kind="stable")
+        return written[order[~last_of_equal(keys[order])]]
+
+    def with_last_of_each(self, names: Iterable[str]) -> "Shapes[F_co]":
+        """Skip each value after which its shape has the same name again. `names` are those of `fields`."""
+        repeated = self.repeated(names)
+        if not len(repeated):
+            return self
+        numbers = self.numbers.copy()
+        numbers[repeated] = SKIPPED
+        return Shapes(self.fields, numbers, self.bounds)
