@@ -17,7 +17,7 @@ import structlog
 
 from iotdb_cluster.errors import AddressMissing, ClusterError, Corruption, StartRefused
 from iotdb_cluster.protocol.network.local_node import known_members
-from iotdb_cluster.server.node.configuration.config import PID_FILE, check_address, load, sql_port_notice
+from iotdb_cluster.server.node.configuration.config import CONFIGURED, PID_FILE, check_address, load, sql_port_notice
 from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defaults
 from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.server.node.host.missing_address import remedy_for_missing_address
@@ -51,7 +51,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         help="remove a node, by asking the members in turn; exit status 0 when it is gone",
     )
     mode.add_argument("--folder", dest="directory", action="store_true", help="only print the data directory")
-    parser.add_argument("-c", "--conf", type=Path, default=Path("conf"), metavar="CONF_DIR", help="default: conf")
+    parser.add_argument("-c", "--conf", type=Path, default=CONFIGURED, metavar="CONF_DIR", help="default: conf")
     parser.add_argument(
         "--show-address", action="store_true", help="with -s: print the configuration in use, and the console's address"
     )
@@ -120,6 +120,8 @@ def start(
         configuration = replace(configuration, settings=replace(configuration.settings, seed_nodes=seed_nodes))
     if show_address:
         print(configuration.summary, flush=True)
+        if configuration.settings.log_file:  # Otherwise, the log shows them here.
+            configuration.print_notices()
     check_address(configuration.settings)
     # A crash, such as from a bad sector under a mapped file, ends the process at once. This prints the stack first.
     faulthandler.enable()
@@ -129,7 +131,7 @@ def start(
 
     log = structlog.get_logger()
     for notice in configuration.notices:
-        log.warning("configuration_notice", file=str(configuration.file), notice=notice)
+        log.warning("configuration_notice", file=configuration.source, notice=notice)
     memory = read_memory()
     if lowered := lowered_defaults(memory, configuration.chosen):
         log.info("memory_defaults_lowered", memory_mb=memory.total_mb, settings=lowered)

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.placeholders import NOT_REPLACED, is_placeholder, placeholder_hint
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.time_zones import normalised
@@ -304,6 +305,7 @@ class Settings:
         "is bootstrapped; later, ALTER USER changes it on all nodes.",
         secret=True,
     )
+    password_file: str = CLIENTS.setting("", "A file with the password, to keep it apart from the settings.")
 
     http_port: int = HTTP.setting(
         18080,
@@ -483,7 +485,7 @@ class Settings:
 
     def __post_init__(self) -> None:
         for item in fields(self):
-            _check(item.name, getattr(self, item.name), type(item.default), item.metadata["check"], is_shown=item.repr)
+            check_setting(item.name, getattr(self, item.name))
         self._check_together()
         # Fill in the defaults that depend on other settings.
         object.__setattr__(self, "bind_address", self.bind_address or self.local_ip)
@@ -518,6 +520,19 @@ class Settings:
             raise StartRefused(
                 f"append_max_bytes = {self.append_max_bytes}: must be up to half of frame_max_mb ({self.frame_max_mb})"
             )
+
+    def check_for_new_cluster(self) -> None:
+        """Raise `StartRefused` for a secret that is only a placeholder. An existing cluster must go on with it."""
+        if names := self.placeholder_secrets:
+            raise StartRefused(
+                f"{names[0]} = {getattr(self, names[0])!r}: a new cluster needs a real value, because anybody could "
+                f"guess this one; {NOT_REPLACED}"
+            )
+
+    @property
+    def placeholder_secrets(self) -> list[str]:
+        """The names of the secrets whose whole value is a placeholder, such as `${NAME}`."""
+        return [name for name in SECRETS if is_placeholder(getattr(self, name))]
 
     @property
     def secret(self) -> bytes:
@@ -560,15 +575,24 @@ class Settings:
         return is_loopback(self.bind_address)
 
 
-def _check(name: str, value: object, kind: type, check: Check | None, *, is_shown: bool) -> None:
-    """Raise `StartRefused` unless `value` has the right type and is allowed."""
-    shown = repr(value) if is_shown else "(not shown)"
+FIELDS = {item.name: item for item in fields(Settings)}
+
+SECRETS = tuple(name for name, item in FIELDS.items() if not item.repr)
+"""The settings that are never shown. Each has a companion `NAME_file`, which names a file that holds it."""
+
+
+def check_setting(name: str, value: object, *, shown_as: str = "") -> None:
+    """Raise `StartRefused` unless `value` has the right type and is allowed. The message may use another name."""
+    item = FIELDS[name]
+    kind, check = type(item.default), item.metadata["check"]
     # bool is an int to Python, but `replica_num: true` is a mistake.
     if type(value) is not kind:
-        wanted = {int: "a whole number", bool: "true or false", str: "a string"}[kind]
-        raise StartRefused(f"{name} = {shown}: must be {wanted}")
-    if check is not None and (fault := check(value)):
-        raise StartRefused(f"{name} = {shown}: {fault}")
+        fault = "must be " + {int: "a whole number", bool: "true or false", str: "a string"}[kind]
+    else:
+        fault = check and check(value)
+    if fault:
+        shown = repr(value) if item.repr else "(not shown)"
+        raise StartRefused(f"{shown_as or name} = {shown}: {fault}{placeholder_hint(value)}")
 
 
 def similar_name(name: str, known: Iterable[str]) -> str:

@@ -1,7 +1,6 @@
 """The command `iotdb-cluster mqtt`."""
 
 import hashlib
-import os
 import signal
 import threading
 from contextlib import closing
@@ -13,6 +12,7 @@ import typer
 
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, say, zone_named
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.types.paths import ROOT, check_device, stored_path
 from iotdb_cluster.types.time_zones import zone_of
 
@@ -119,7 +119,7 @@ def mqtt(
         client_id="" if dry_run else client_id or _default_client_id(topic, path),
         protocol=broker_protocol,
         user=broker_user,
-        password=os.environ.get(PASSWORD_VARIABLE),
+        password=secret_in_environment(PASSWORD_VARIABLE),
         has_tls=has_tls,
         ca_file=broker_ca_file,
         cert_file=broker_cert_file,

@@ -15,13 +15,13 @@ from iotdb_cluster.cli.local.foreground import run_local
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.new_configuration import write_configurations
 from iotdb_cluster.cli.local.running_clusters import check_ports
-from iotdb_cluster.cli.local.single_node import CONFIGURED, conf_to_start, single_conf
+from iotdb_cluster.cli.local.single_node import conf_to_start, configured_among
 from iotdb_cluster.cli.local.stop_node import stop_node
 from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
 from iotdb_cluster.cli.target import CONF_DIRECTORIES
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.server.node.configuration.config import files_in, load
+from iotdb_cluster.server.node.configuration.config import CONFIGURED, load
 from iotdb_cluster.settings import host_fault, new_secret
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 from iotdb_cluster.tls import VALID_DAYS
@@ -30,7 +30,11 @@ from iotdb_cluster.types.identity import NodeId
 AnyConfOption = Annotated[
     Path | None,
     typer.Option(
-        "-c", "--conf", metavar="CONF_DIR", show_default="./conf, else as --single", help="Configuration directory."
+        "-c",
+        "--conf",
+        metavar="CONF_DIR",
+        show_default="./conf or variables, else as --single",
+        help="Configuration directory.",
     ),
 ]
 SingleOption = Annotated[bool, typer.Option("--single", help="Use the single node in ~/.iotdb-cluster.")]
@@ -106,9 +110,10 @@ def init(
             authority_directory=authority,
             installation=Installation() if installs else None,
         )
-        if hosts and _has_started(single_conf()):
+        single = next(filter(_has_started, configured_among()), None)
+        if hosts and single is not None:
             lines.append(
-                f"note: this is a new, empty cluster. To keep the data and the passwords of {single_conf().parent}, "
+                f"note: this is a new, empty cluster. To keep the data and the passwords of {single.parent}, "
                 "leave that directory as it is, delete only the files that this command has written, and pass --join"
             )
     say("\n".join(lines))
@@ -140,7 +145,7 @@ def install(
 
 def _existing_conf() -> Path:
     """The configuration of this machine's node. A clone has a `conf` that may never have been started."""
-    found = [each for each in (*reversed(CONF_DIRECTORIES), single_conf()) if files_in(each)]
+    found = configured_among(*reversed(CONF_DIRECTORIES))
     if not found:
         raise CommandRefused("--join needs an existing node: run it in the directory that holds conf/, or pass -c")
     return next(filter(_has_started, found), found[0])
@@ -195,6 +200,8 @@ def cert(
 def start(conf: AnyConfOption = None, single: SingleOption = False, background: BackgroundOption = False) -> None:
     """Start a node. The first start bootstraps the cluster.
 
+    Each setting has a variable, such as IOTDB_LOCAL_IP. With IOTDB_DATA_DIR, the node needs no file.
+
     With -d, the command returns 0 when the node serves or waits for other nodes, and prints which. If the node exits,
     the command prints its last message and returns its exit status.
 
@@ -214,8 +221,8 @@ def start(conf: AnyConfOption = None, single: SingleOption = False, background: 
 def stop(conf: AnyConfOption = None, single: SingleOption = False) -> None:
     """Stop a node on this machine, and wait until it exits."""
     _check_one_of(conf, single)
-    usual = [single_conf()] if single else [CONFIGURED, single_conf()]
-    say(stop_node([conf] if conf else [each for each in usual if files_in(each)]))
+    usual = [] if single else [CONFIGURED]
+    say(stop_node([conf] if conf else configured_among(*usual)))
 
 
 def restart(
@@ -232,7 +239,7 @@ def restart(
     """
     from iotdb_cluster.cli.local.safe_restart import restart_node  # The checks of a cluster are slow to import.
 
-    conf = conf or next((each for each in (*CONF_DIRECTORIES, single_conf()) if files_in(each)), None)
+    conf = conf or next(iter(configured_among(*CONF_DIRECTORIES)), None)
     if conf is None:
         raise CommandRefused("this machine has no node: run this in the directory that holds conf/, or pass -c")
     restart_node(conf, timeout_s, say)

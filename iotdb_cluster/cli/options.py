@@ -7,7 +7,17 @@ import typer
 
 from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.system.journald import print_error
+from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.types.time_zones import normalised
+
+
+def or_from_file(context: typer.Context, option: typer.CallbackParam, value: str) -> str:
+    """The callback of a password's option. If the user gave none, `VARIABLE_FILE` may name a file that has it."""
+    source = context.get_parameter_source(str(option.name))
+    if source is not None and source.name != "DEFAULT":
+        return value
+    return secret_in_environment(str(option.envvar)) or value
+
 
 ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration directory.")]
 TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.")]
@@ -22,7 +32,7 @@ NodeOption = Annotated[
     typer.Option("--node", metavar="HOST:CLIENT_PORT", envvar="IOTDB_NODE", show_default=WHICH, help=ANY_NODE),
 ]
 UserOption = Annotated[str, typer.Option(metavar="NAME", envvar="IOTDB_USER", help="User name.")]
-PasswordOption = Annotated[str, typer.Option(envvar="IOTDB_PASSWORD", help="Password.")]
+PasswordOption = Annotated[str, typer.Option(envvar="IOTDB_PASSWORD", callback=or_from_file, help="Password.")]
 DialectOption = Annotated[
     str | None,
     typer.Option(

@@ -16,7 +16,7 @@ from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE, SavedValues
 from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.apps.pipe.verification import Verdict, Verification
-from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, say
+from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, or_from_file, say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes
 from iotdb_cluster.client.connections.failover import Address, parse_addresses
@@ -76,7 +76,9 @@ def pipe(
     ] = None,
     max_kbit: Annotated[float | None, _option("NUMBER", "The most kbit/s on the link.", min=1)] = None,
     to_user: Annotated[str, _of_centre("NAME", "User name at the centre.", "USER", show_default=True)] = "root",
-    to_password: Annotated[str, _of_centre("TEXT", "Password at the centre.", "PASSWORD")] = "root",
+    to_password: Annotated[
+        str, _of_centre("TEXT", "Password at the centre.", "PASSWORD", callback=or_from_file)
+    ] = "root",
     to_tls: Annotated[
         bool, typer.Option("--to-tls", help="TLS to the centre, with the system's certificate authorities.")
     ] = False,

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from iotdb_cluster.cli.local.cluster import LocalNode
 from iotdb_cluster.cli.local.running_clusters import running_nodes
-from iotdb_cluster.cli.local.single_node import single_conf
+from iotdb_cluster.cli.local.single_node import configured_among
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
 from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
@@ -29,14 +29,14 @@ from iotdb_cluster.errors import (
     Unreachable,
 )
 from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.server.node.configuration.config import files_in, load
+from iotdb_cluster.server.node.configuration.config import CONFIGURED, load
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.identity import address_text
 
 if TYPE_CHECKING:
     from iotdb_cluster.client.session import Session
 
-CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), Path("conf"))
+CONF_DIRECTORIES = (Path("/etc/iotdb-cluster"), CONFIGURED)
 """Where this machine's node may have its configuration. The systemd unit uses the first one."""
 
 LOGIN_MS = 3_000
@@ -148,17 +148,17 @@ def meta_node(meta: Sequence[str] | None) -> Address:
 def _this_machine() -> tuple[Settings, list[LocalNode]]:
     """The configured node and the running local cluster. Connections then use their secrets and certificates."""
     settings, local = Settings(), []
-    # Users of the data often may not read the configuration, which holds secrets. RuntimeError: they have no home.
-    with suppress(StartRefused, OSError, RuntimeError):
+    # Users of the data often may not read the configuration, which holds secrets.
+    with suppress(StartRefused, OSError):
         settings = configured_node()
-    with suppress(OSError, RuntimeError):
+    with suppress(OSError):
         local = running_nodes()
     return settings, local
 
 
 def configured_node() -> Settings:
     """The settings of this machine's node, or the defaults if it has none. Raises `StartRefused` for a bad file."""
-    directory = next((each for each in (*CONF_DIRECTORIES, single_conf()) if files_in(each)), None)
+    directory = next(iter(configured_among(*CONF_DIRECTORIES)), None)
     if directory is None:
         return Settings()
     settings = load(directory, to_start=False).settings

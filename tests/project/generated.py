@@ -96,6 +96,7 @@ def _option(option) -> str:
 
 def _settings() -> Iterator[str]:
     yield UNITS
+    yield "Each setting has an [environment variable](deploy.md#environment-variables), such as `IOTDB_LOCAL_IP`."
     for section in Section:
         yield f"\n**{section.value}**\n\n| setting | default | meaning |\n|---|---|---|"
         for item in fields(Settings):

@@ -71,9 +71,9 @@ def test_mirrored_settings_have_the_defaults_of_the_original():
     )
 
 
-def test_the_shipped_file_loads_to_the_defaults(tmp_path):
+def test_the_shipped_file_describes_a_single_node_with_the_defaults(tmp_path):
     settings = load(written(tmp_path, (PROJECT / "conf" / "iotdb-cluster.yaml").read_text())).settings
-    defaults = Settings(data_dir=str(tmp_path / "run" / "node-9003"))
+    defaults = Settings(data_dir=str(tmp_path / "run" / "node-9003"), seed_nodes="127.0.0.1:9003:40010", replica_num=1)
     assert defaults == settings
 
 

@@ -11,7 +11,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
 
@@ -25,7 +25,8 @@ from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeE
 from iotdb_cluster.protocol.network.dialer import redirect
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
 from iotdb_cluster.protocol.network.local_node import known_members, members_text, own_redirects
-from iotdb_cluster.server.node.configuration.config import load, sql_port_notice
+from iotdb_cluster.server.node.configuration.config import CONFIGURED, load, sql_port_notice
+from iotdb_cluster.server.node.configuration.paths import as_named
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
@@ -138,6 +139,7 @@ class BackgroundNode:
         return False
 
     def _run(self, *options: str) -> subprocess.Popen[bytes]:
+        self._configuration.print_notices()
         make_directories(self.directory / "log")
         self._read_from = {path: path.stat().st_size for path in self._logs() if path.exists()}
         return spawn_node(self.conf, self.directory / OUTPUT_FILE, *options, detached=True)
@@ -333,11 +335,17 @@ class BackgroundNode:
         return aside
 
 
-def spawn_node(conf: Path, output: Path, *options: str, detached: bool) -> subprocess.Popen[bytes]:
+def spawn_node(
+    conf: Path, output: Path, *options: str, detached: bool, environment: Mapping[str, str] | None = None
+) -> subprocess.Popen[bytes]:
     """Start the process of a node, which appends to `output`. If it is `detached`, it survives this one."""
-    command = [sys.executable, "-m", "iotdb_cluster", *options, "-c", str(conf.resolve())]
+    # Only under its usual name may the directory be absent, for a node that its variables describe.
+    place = as_named(conf) if conf.exists() else conf
+    command = [sys.executable, "-m", "iotdb_cluster", *options, "-c", str(place)]
     with output.open("ab") as file:
-        return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=detached)
+        return subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=detached, env=environment
+        )
 
 
 def _check_owner(directory: Path) -> None:
@@ -365,7 +373,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     mode.add_argument("-s", "--start", action="store_true", help="as a seed node, or again")
     mode.add_argument("-a", "--add", action="store_true", help="and add it to the cluster of its seed nodes")
     mode.add_argument("--stop", action="store_true", help="stop it instead")
-    parser.add_argument("-c", "--conf", type=Path, default=Path("conf"))
+    parser.add_argument("-c", "--conf", type=Path, default=CONFIGURED)
     parser.add_argument("--timeout", type=float, default=3_600.0, help="seconds to wait until it is added")
     options = parser.parse_args(arguments)
     try:

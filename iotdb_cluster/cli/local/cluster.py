@@ -28,7 +28,8 @@ from iotdb_cluster.client.connections.cluster_secrets import remember_configurat
 from iotdb_cluster.errors import NotAuthenticated, StartRefused
 from iotdb_cluster.protocol.rpc.listener import is_outgoing
 from iotdb_cluster.server.node.children import gateway
-from iotdb_cluster.server.node.configuration.config import load
+from iotdb_cluster.server.node.configuration.config import load_file
+from iotdb_cluster.server.node.configuration.variables import without_settings
 from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.identity import IdentityStore
@@ -303,7 +304,8 @@ class LocalCluster:
         """Start the process of a node. Its output goes to `output.txt` in its directory."""
         gateway_log = node.directory / gateway.LOG_FILE
         node.gateway_log_start = gateway_log.stat().st_size if gateway_log.exists() else 0
-        node.process = spawn_node(node.directory / "conf", node.directory / "output.txt", mode, detached=self.detached)
+        conf, output = node.directory / "conf", node.directory / "output.txt"
+        node.process = spawn_node(conf, output, mode, detached=self.detached, environment=without_settings(os.environ))
 
     def wait_until_ready(
         self, timeout_s: float = READY_TIMEOUT_S, *, give_up: Callable[[], bool] = lambda: False
@@ -377,7 +379,7 @@ class LocalCluster:
         text = yaml.safe_dump(values, sort_keys=False)
         write_file(node.directory / "conf" / "iotdb-cluster.yaml", text.encode())
         with suppress(StartRefused):  # The node reports an invalid configuration when it starts.
-            remember_configuration(load(node.directory / "conf", to_start=False).settings)
+            remember_configuration(load_file(node.directory / "conf").settings)
         remember_secret([(node.ip, node.meta_port), (node.ip, node.data_port)], self.secret)
 
 

@@ -15,7 +15,7 @@ from iotdb_cluster.cli.local.systemd_units import (
 )
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.protocol.network.listening_socket import bound_socket
-from iotdb_cluster.server.node.configuration.config import files_in, load
+from iotdb_cluster.server.node.configuration.config import files_in, load_file
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.new_files import make_directories, sync_directory, write_file
 
@@ -55,7 +55,8 @@ class Installation:
         source = home / "conf"
         if not files_in(source):
             raise CommandRefused(f"{source} has no configuration: pass a directory that 'init --systemd' has written")
-        configuration = load(source, to_start=False)
+        configuration = load_file(source)
+        assert configuration.file is not None
         self.check(Settings(**configuration.chosen))
         lines = self.add_units()
         for file in sorted(source.rglob("*")):

@@ -28,6 +28,7 @@ from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError,
 from iotdb_cluster.protocol.network.local_node import known_members
 from iotdb_cluster.server.node.configuration.config import Configuration, load
 from iotdb_cluster.server.node.configuration.config_text import with_settings
+from iotdb_cluster.server.node.configuration.variables import variable_of
 from iotdb_cluster.settings import SeedNode, Settings, host_fault, is_loopback, new_secret, seed_nodes_text
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
@@ -44,7 +45,7 @@ OF_ONE_MACHINE = frozenset(
     {
         *TLS_FILES,
         *("local_ip", "bind_address", "http_bind_address", "http_nodes", "http_tls_cert", "http_tls_key"),
-        *("pg_bind_address", "data_dir", "log_file", "cluster_secret_file", "zone"),
+        *("pg_bind_address", "data_dir", "log_file", "cluster_secret_file", "password_file", "zone"),
     }
 )
 """The settings that a further machine does not inherit."""
@@ -64,7 +65,7 @@ def write_joining_configurations(
     growth = _Growth(existing, _running_report(existing), *split_zones(hosts), authority_directory is not None)
     growth.check()
     changes = growth.changes()
-    changed_file = with_settings(existing.file, changes) if changes else None
+    changed_file = _changed_content(existing, changes) if changes else None
     nodes = {directory / host: growth.settings_of(host, changes, systemd=systemd) for host in growth.hosts}
     for values in nodes.values():
         Settings(**values)
@@ -74,7 +75,7 @@ def write_joining_configurations(
     lines = [authority.advice] if authority else []
     if changed_file is not None:
         lines += _change_existing(existing, changed_file, authority)
-        lines.append(f"changed {', '.join(changes)} in {existing.file}")
+        lines.append(f"changed {', '.join(changes)} in {existing.source}")
     for home, values in nodes.items():
         lines += write_directory(home, values, authority, systemd=systemd)
         if existing.settings.has_tls:
@@ -126,7 +127,7 @@ class _Growth:
         self._check_hosts()
         has_default_password = (self._settings.username, self._settings.password) == ("root", "root")
         if not self.members and (has_default_password or self._leaves_loopback or self._turns_tls_on):
-            raise CommandRefused(f"the node of {self.existing.file} does not run; start it first")
+            raise CommandRefused(f"the node of {self.existing.source} does not run; start it first")
         if has_default_password and _accepts_default_password(self._settings):
             raise CommandRefused(
                 "root still has the password root, which the new machines would accept from the network. Change it "
@@ -177,7 +178,7 @@ class _Growth:
                 f"the {len(self.members)} nodes of this cluster have no TLS. Leave out --tls and --authority, or "
                 "switch them first: see 'Switching a running cluster' in docs/security.md"
             )
-        if (key := self.existing.file.parent / Settings().tls_key).exists():
+        if self.existing.file is not None and (key := self.existing.file.parent / Settings().tls_key).exists():
             raise CommandRefused(f"{key} exists, but TLS is off: turn it on with that key, or move the file away")
 
     def changes(self) -> dict[str, str]:
@@ -204,6 +205,8 @@ class _Growth:
         if settings.password == "root":
             # The cluster's password counts. This one keeps the default from ever being valid on the new machine.
             values["password"] = secrets.token_hex(10)
+        else:
+            values["password"] = settings.password
         if self._turns_tls_on:
             values |= REQUIRE_TLS
         if self._leaves_loopback:
@@ -249,7 +252,7 @@ class _Growth:
 
     def next_steps(self, directory: Path, *, needs_restart: bool, systemd: bool) -> list[str]:
         steps = []
-        if needs_restart:
+        if needs_restart and self.existing.file is not None:
             conf = self.existing.file.parent
             by_hand = f"iotdb-cluster stop -c {conf} && iotdb-cluster start -d -c {conf}"
             restart = "systemctl restart iotdb-cluster" if conf == SERVICE_CONF else by_hand
@@ -272,6 +275,16 @@ class _Growth:
         return [f"next: {step}" for step in steps]
 
 
+def _changed_content(existing: Configuration, changes: Mapping[str, str]) -> bytes:
+    """The new content of the existing node's file. Raises `CommandRefused` if its variables have to change instead."""
+    if existing.file is None or changes.keys() & existing.from_variables:
+        raise CommandRefused(
+            f"the existing node needs other values of {', '.join(map(variable_of, changes))}, and this command cannot "
+            "change its variables: set them (docs/security.md), restart it, and run this command again"
+        )
+    return with_settings(existing.file, changes)
+
+
 def _running_report(existing: Configuration) -> Report | None:
     """The report of the existing node; None if it does not run."""
     settings = existing.settings
@@ -283,10 +296,10 @@ def _running_report(existing: Configuration) -> Report | None:
     except NotAuthenticated:
         report = None
     if report is None:
-        raise CommandRefused(f"the node of {existing.file} does not respond; if that file has changed, restart it")
+        raise CommandRefused(f"the node of {existing.source} does not respond; if that file has changed, restart it")
     if report.blind:
         raise CommandRefused(
-            f"the node of {existing.file} has not met its cluster yet; 'iotdb-cluster status' says why"
+            f"the node of {existing.source} has not met its cluster yet; 'iotdb-cluster status' says why"
         )
     return report
 
@@ -324,10 +337,11 @@ def _authority(directory: Path, settings: Settings) -> "Authority":
 
 def _change_existing(existing: Configuration, content: bytes, authority: "Authority | None") -> list[str]:
     """Write the changed configuration of the existing node, and its first certificate."""
+    assert existing.file is not None
     file, settings = existing.file.resolve(), existing.settings
     written, lines = [file], []
     if authority is not None and not settings.has_tls:
-        tls = file.parent / "tls"
+        tls = existing.file.parent / "tls"
         lines.append(authority.issue(tls, hosts=[settings.local_ip]))
         written += [tls, *tls.iterdir()]
     write_file(file, content, 0o600)

@@ -41,6 +41,7 @@ def write_configurations(
     """
     hosts, zones = split_zones(hosts)
     shared = _shared_settings(hosts, password, systemd=systemd)
+    Settings(**shared).check_for_new_cluster()
     shared |= REQUIRE_TLS if authority_directory else {}
     if len(hosts) > 1:
         nodes = {directory / host: address_settings(host, zones[host]) | shared for host in hosts}

@@ -6,21 +6,24 @@ from contextlib import suppress
 from pathlib import Path
 
 from iotdb_cluster.cli.local.cluster import SECRET_FILE, LocalNode, remembered_nodes, secret_of
+from iotdb_cluster.cli.local.single_node import home_directory
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration, remember_secret
 from iotdb_cluster.errors import CommandRefused, StartRefused
-from iotdb_cluster.server.node.configuration.config import load
+from iotdb_cluster.server.node.configuration.config import load, load_file
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 
 
 def note_cluster(directory: Path) -> None:
     """Store the directory of a running cluster, so that commands find it without an option."""
-    path = _clusters_file()
     try:
+        path = _clusters_file()
         path.parent.mkdir(parents=True, exist_ok=True)
         known = [each for each in _noted_clusters() if each != directory and _running_in(each)]
         path.write_text("".join(f"{each}\n" for each in [*known, directory]), encoding="utf-8")
     except OSError as error:
         print(f"{path}: {error.strerror}; commands need --node and --meta", file=sys.stderr)
+    except CommandRefused:
+        print("this user has no home directory, so commands need --node and --meta", file=sys.stderr)
 
 
 def running_nodes() -> list[LocalNode]:
@@ -33,7 +36,7 @@ def running_nodes() -> list[LocalNode]:
         running = _running_in(directory)
         for node in running:
             with suppress(StartRefused):  # then flags or the environment must name the certificates
-                remember_configuration(load(node.directory / "conf", to_start=False).settings)
+                remember_configuration(load_file(node.directory / "conf").settings)
         if (directory / SECRET_FILE).exists():
             remember_secret([(node.ip, node.meta_port) for node in running], secret_of(directory))
         found = running or found
@@ -58,14 +61,17 @@ def check_ports(conf: Path) -> None:
 
 
 def _clusters_file() -> Path:
-    """The file with the directories of local clusters, one in each line."""
-    state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
+    """The file with the directories of local clusters, one in each line. Raises `CommandRefused` without a home."""
+    state = os.environ.get("XDG_STATE_HOME") or home_directory() / ".local" / "state"
     return Path(state, "iotdb-cluster", "local-clusters")
 
 
 def _noted_clusters() -> list[Path]:
-    path = _clusters_file()
-    return [Path(line) for line in path.read_text(encoding="utf-8").splitlines()] if path.exists() else []
+    """Empty also for a user who has no home directory, or may not enter it."""
+    try:
+        return [Path(line) for line in _clusters_file().read_text(encoding="utf-8").splitlines()]
+    except (OSError, CommandRefused):
+        return []
 
 
 def _running_in(directory: Path) -> list[LocalNode]:

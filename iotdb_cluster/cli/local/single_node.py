@@ -1,24 +1,49 @@
 """The user's own node in the home directory, which needs no configuration to be written by hand."""
 
+import os
+from contextlib import suppress
 from pathlib import Path
 
-from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.server.node.configuration.config import CONFIGURED, YAML_NAME, files_in, is_configured
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.system.new_files import write_file
 
-CONFIGURED = Path("conf")
 DIRECTORY = ".iotdb-cluster"
 """In the home directory."""
 SETTINGS = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1, "data_dir": ".", "log_file": "log/node.log"}
 
 
+def home_directory() -> Path:
+    """Raises `CommandRefused` for a user without one, as is usual in a container."""
+    try:
+        return Path.home()
+    except RuntimeError:
+        raise CommandRefused(
+            f"user {os.getuid()} has no home directory: pass -c CONF_DIR, or set IOTDB_DATA_DIR or HOME"
+        ) from None
+
+
 def single_conf() -> Path:
-    return Path.home() / DIRECTORY / "conf"
+    """Raises `CommandRefused` for a user without a home directory."""
+    return home_directory() / DIRECTORY / "conf"
+
+
+def configured_among(*directories: Path) -> list[Path]:
+    """Those of the directories that describe a node, and then that of the user's node, if there is one.
+
+    A node without a file is found at `conf`, where `start` looks for it.
+    """
+    found = [each for each in directories if (is_configured(each) if each == CONFIGURED else files_in(each))]
+    with suppress(CommandRefused):
+        if files_in(single_conf()):
+            found.append(single_conf())
+    return found
 
 
 def conf_to_start(*, single: bool) -> Path:
-    """The directory `conf` if it exists and `single` is false. Otherwise that of the user's node, created if needed."""
-    if CONFIGURED.is_dir() and not single:
+    """`conf` if it exists or if variables describe a node, unless `single`. Else the user's node, created if needed."""
+    if not single and (os.path.isdir(CONFIGURED) or is_configured(CONFIGURED)):
         return CONFIGURED
     conf = single_conf()
     if not files_in(conf):

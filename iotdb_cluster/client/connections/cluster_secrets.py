@@ -9,6 +9,7 @@ from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.network.dialer import redirect
 from iotdb_cluster.protocol.network.local_node import has_run_here, known_members, own_redirects
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
+from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.tls import Certificates, File, Tls
 from iotdb_cluster.types.child_environment import TLS_VARIABLES
 
@@ -28,7 +29,9 @@ def remember_secret(addresses: Iterable[Address], secret: str) -> None:
 
 def secret_for(address: Address) -> str:
     """The remembered secret of an address, or the one in the environment. Empty if there is none."""
-    return _known.get(address, os.environ.get(SECRET_VARIABLE, ""))
+    if address in _known:
+        return _known[address]
+    return secret_in_environment(SECRET_VARIABLE, keeps_byte_order_mark=True) or ""
 
 
 def remember_members(known: Address, members: Iterable[Address]) -> None:

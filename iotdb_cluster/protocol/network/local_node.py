@@ -27,11 +27,13 @@ def known_members(settings: Settings) -> tuple[SeedNode, ...]:
         return settings.seeds
 
 
-def has_run_here(settings: Settings) -> bool:
+def has_run_here(settings: Settings, *, on_same_port: bool = False) -> bool:
     """False for a new node, and for a copy of another machine's configuration."""
     try:
         identity = decode_identity(Path(settings.data_dir, IDENTITY_FILE).read_bytes())
     except (OSError, ClusterError):
+        return False
+    if on_same_port and identity.address.meta_port != settings.local_meta_port:
         return False
     return identity.address.ip == settings.local_ip
 

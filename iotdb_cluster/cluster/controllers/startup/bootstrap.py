@@ -62,13 +62,18 @@ class Bootstrapper:
             await pause(Deadline.after(self._context.clock, ASK_MS), end)
 
     async def _may_bootstrap(self, listening: Deadline) -> bool:
-        """False while this node listens for members of an earlier cluster. Raises `StartRefused` if it hears one."""
+        """False while this node listens for members of an earlier cluster.
+
+        Raises `StartRefused` if it hears one, or if its secrets do not suit a new cluster.
+        """
         if self._cluster.member is not None:
             return True  # the bootstrap has begun, and the other seed nodes may have completed it
         has_listened = listening.has_passed(self._context.clock.now_ms())
         await self._others.call_back(at_once=has_listened)
         if callers := self._others.callers:
             raise _address_in_use(max(callers, key=lambda caller: caller.member is not None))
+        if has_listened:
+            self._context.settings.check_for_new_cluster()
         return has_listened
 
     async def _ask(self, ip: str, meta_port: int) -> None:

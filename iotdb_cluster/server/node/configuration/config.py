@@ -1,23 +1,39 @@
-"""Reads a configuration directory: `iotdb-cluster.yaml`, or the `iotdb-cluster.properties` of IoTDB 0.10.
+"""Reads the configuration of a node: a file in its configuration directory, and the variables that override it.
 
-Any mistake in a file raises `StartRefused`, with one line that names file, key and value.
+The file is `iotdb-cluster.yaml`, or the `iotdb-cluster.properties` of IoTDB 0.10. Any mistake raises `StartRefused`,
+with one line that names the file or the variable, the key and the value.
 """
 
 import ipaddress
 import os
 import socket
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import Fault, StartRefused
-from iotdb_cluster.protocol.network.local_node import known_members
+from iotdb_cluster.protocol.network.local_node import has_run_here, known_members
 from iotdb_cluster.server.node.configuration.config_formats import settings_in
-from iotdb_cluster.settings import SECRET_VARIABLE, Settings
+from iotdb_cluster.server.node.configuration.paths import RelativePaths, as_named, holds_node
+from iotdb_cluster.server.node.configuration.variables import (
+    SETTING_OF,
+    describes_node,
+    settings_in_environment,
+    unknown_variables,
+    variable_of,
+    without_settings,
+)
+from iotdb_cluster.settings import SECRETS, SeedNode, Settings, is_loopback, seed_nodes_text
+from iotdb_cluster.system.journald import print_error
+from iotdb_cluster.system.secret_files import read_secret
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
+from iotdb_cluster.types.placeholders import NOT_REPLACED, has_placeholder
+
+CONFIGURED = Path("conf")
+"""The configuration directory of a command that names none."""
 
 YAML_NAME = "iotdb-cluster.yaml"
 PROPERTIES_NAME = "iotdb-cluster.properties"
@@ -30,60 +46,180 @@ PID_FILE = "node.pid"
 """In the data directory while the node serves."""
 
 
+ENVIRONMENT = "the environment"
+
+
 @dataclass(frozen=True, slots=True)
 class Configuration:
     settings: Settings
-    file: Path
+    file: Path | None
+    """None if only variables describe the node."""
     notices: tuple[str, ...] = ()
     chosen: Mapping[str, Any] = field(default_factory=dict, compare=False, repr=False)
-    """The settings that the file names, as it has them."""
+    """The settings that the file or a variable names, as they are given."""
+    from_variables: tuple[str, ...] = ()
+    """The names of the settings that come from a variable."""
+
+    @property
+    def source(self) -> str:
+        return ENVIRONMENT if self.file is None else str(self.file)
 
     @property
     def summary(self) -> str:
-        return f"using {self.file.resolve()}; the data is in {self.settings.data_dir}"
+        sources = [] if self.file is None else [str(as_named(self.file))]
+        sources += map(variable_of, self.from_variables)
+        return f"using {', '.join(sources)}; the data is in {self.settings.data_dir}"
+
+    def print_notices(self) -> None:
+        """For a command whose user does not see the log."""
+        for notice in self.notices:
+            print_error(f"warning: {notice}")
 
 
-def load(place: Path, *, to_start: bool = True) -> Configuration:
-    """Read the configuration from a directory or a file; raises `StartRefused`.
+def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] = os.environ) -> Configuration:
+    """Read the configuration from a directory or a file, and from the environment; raises `StartRefused`.
 
     A relative `data_dir` starts at the directory above the configuration, wherever the node was started. Only a start
     needs the secret, which may be in the environment of another terminal.
     """
-    file = _find(place)
-    try:
-        data = file.read_bytes()
-    except OSError as error:
-        raise StartRefused(f"{file}: cannot be read: {error.strerror}") from error
+    variables = settings_in_environment(environment)
+    file = None if _needs_no_file(place, environment) else _find(place)
     notices: list[str] = []
+    paths = RelativePaths(place if file is None else file.parent, file, notices)
     try:
-        values = settings_in(file, data, notices)
-        settings = Settings(**values | _secret(values, file.resolve().parent))
+        notices += _check_unknown(environment, has_file=file is not None)
+        written = {} if file is None else _settings_in_file(file, notices)
+        defaults = _defaults_without_file(variables) if file is None else {}
+        chosen = _overridden(written, variables)
+        settings = _with_paths(Settings(**defaults | chosen | _secrets_in_files(chosen, paths)), paths)
+        if file is not None and "data_dir" in variables:
+            _check_leaves_no_data(settings, replace(settings, data_dir=written.get("data_dir", "")), file)
         if to_start:
             check_secret(settings)
     except StartRefused as error:
-        raise StartRefused(f"{file}: {error}") from error
+        raise StartRefused(f"{file or ENVIRONMENT}: {error}") from error
+    notices += _placeholder_notices(settings, chosen)
+    notices += _client_password_notices(settings, environment)
+    return Configuration(settings, file, (*notices, *warnings_about(settings)), chosen, tuple(variables))
+
+
+def load_file(place: Path) -> Configuration:
+    """The configuration of a node that does not get the variables of this process, such as a service."""
+    return load(place, to_start=False, environment=without_settings(os.environ))
+
+
+def is_configured(directory: Path) -> bool:
+    """True if `load` finds a node there, in a file or in the environment."""
+    return bool(files_in(directory)) or _needs_no_file(directory, os.environ)
+
+
+def _needs_no_file(place: Path, environment: Mapping[str, str]) -> bool:
+    """A directory that the user has named must exist, because a mistyped one would drop all settings of its file."""
+    return describes_node(environment) and (place == CONFIGURED or os.path.isdir(place)) and not _may_have_file(place)
+
+
+def _may_have_file(place: Path) -> bool:
+    """True also for a directory that this user may not look into."""
+    is_closed = os.path.isdir(place) and not os.access(place, os.R_OK | os.X_OK)
+    return is_closed or os.path.isfile(place) or bool(files_in(place))
+
+
+def _settings_in_file(file: Path, notices: list[str]) -> dict[str, Any]:
+    try:
+        data = file.read_bytes()
+    except OSError as error:
+        raise StartRefused(f"cannot be read: {error.strerror}") from error
+    values = settings_in(file, data, notices)
     if values.get("cluster_secret") and file.stat().st_mode & stat.S_IROTH:
         notices.append(f"every user of this machine can read cluster_secret: let only the node's user read {file}")
-    home = file.resolve().parent.parent
-    paths: dict[str, Any] = {
-        name: str(file.resolve().parent / Path(getattr(settings, name)).expanduser())
-        for name in ("tls_ca", "tls_cert", "tls_key")
-        if settings.has_tls
-    }
-    settings = replace(settings, data_dir=str(home / Path(settings.data_dir).expanduser()), **paths)
-    return Configuration(settings, file, (*notices, *warnings_about(settings)), values)
+    return values
 
 
-def _secret(values: Mapping[str, object], directory: Path) -> dict[str, str]:
-    if secret := os.environ.get(SECRET_VARIABLE):
-        return {"cluster_secret": secret}
-    if not (name := values.get("cluster_secret_file")):
-        return {}
-    file = directory / Path(str(name)).expanduser()
-    try:
-        return {"cluster_secret": file.read_text(encoding="utf-8").strip()}
-    except (OSError, UnicodeDecodeError) as error:
-        raise StartRefused(f"cluster_secret_file = {name}: cannot be read: {error}") from error
+def _check_unknown(environment: Mapping[str, str], *, has_file: bool) -> Iterator[str]:
+    """A notice for each unknown variable. Without a file, a misspelt setting is refused, like a misspelt key.
+
+    Beside a file, such a variable may be one of the user's own, with which earlier releases have started.
+    """
+    for variable, meant in unknown_variables(environment).items():
+        problem = f"{variable}: there is no such variable{f'; did you mean {meant}?' if meant else ''}"
+        if meant in SETTING_OF and not has_file:
+            raise StartRefused(problem)
+        yield problem
+
+
+def _defaults_without_file(variables: Mapping[str, Any]) -> dict[str, Any]:
+    """A node that names neither its address nor others is a single node. Raises `StartRefused` for a missing variable.
+
+    No default stands in for the data directory, because a container would lose it. None stands in for the seed nodes
+    of a machine with an address, because each of three machines would bootstrap a cluster of its own.
+    """
+    if "data_dir" not in variables:
+        raise StartRefused(f"{variable_of('data_dir')} is not set: without a configuration file, it names the data")
+    given = Settings(**variables)
+    if "seed_nodes" in variables:
+        return {"replica_num": min(given.replica_num, len(given.seeds))}
+    alone = seed_nodes_text([SeedNode(given.local_ip, given.local_meta_port, given.local_data_port)])
+    if not is_loopback(given.local_ip):
+        raise StartRefused(f"{variable_of('seed_nodes')} is not set: list the first nodes, or {alone} for a single one")
+    return {"seed_nodes": alone, "replica_num": 1}
+
+
+def _overridden(written: Mapping[str, Any], variables: Mapping[str, Any]) -> dict[str, Any]:
+    """The variable of a secret also overrides the setting that names a file for it."""
+    replaced = {f"{name}_file" for name in SECRETS if name in variables}
+    return {name: value for name, value in {**written, **variables}.items() if name not in replaced}
+
+
+def _secrets_in_files(chosen: Mapping[str, Any], paths: RelativePaths) -> dict[str, str]:
+    secrets = {}
+    for name in SECRETS:
+        setting = f"{name}_file"
+        if not (value := chosen.get(setting)):
+            continue
+        try:
+            secret = read_secret(paths.file(setting, str(value)), keeps_byte_order_mark=name == "cluster_secret")
+        except ValueError as error:
+            raise StartRefused(f"{setting} = {value}: {error}") from error
+        if not secret and name == "password":
+            raise StartRefused(f"{setting} = {value}: the file is empty; write the password into it")
+        secrets[name] = secret
+    return secrets
+
+
+def _with_paths(settings: Settings, paths: RelativePaths) -> Settings:
+    names = ["tls_ca", "tls_cert", "tls_key"] if settings.has_tls else []
+    names += ["http_tls_cert", "http_tls_key"] if settings.http_tls_cert else []
+    files: dict[str, Any] = {name: str(paths.file(name, getattr(settings, name))) for name in names}
+    return replace(settings, data_dir=str(paths.data_directory(settings.data_dir)), **files)
+
+
+def _check_leaves_no_data(settings: Settings, by_file: Settings, file: Path) -> None:
+    """Raise `StartRefused` if the variable would start this node empty, although the file leads to its data."""
+    if holds_node(Path(settings.data_dir)):
+        return
+    directory = RelativePaths(file.parent, file, []).data_directory(by_file.data_dir)
+    if has_run_here(replace(settings, data_dir=str(directory)), on_same_port=True):
+        raise StartRefused(
+            f"{variable_of('data_dir')} names {settings.data_dir}, which holds no node, but this node has its data in "
+            f"{directory}: unset the variable, or move the data there"
+        )
+
+
+def _placeholder_notices(settings: Settings, chosen: Mapping[str, Any]) -> Iterator[str]:
+    for name in settings.placeholder_secrets:
+        yield f"{name} is only a placeholder, which others can guess: change it (docs/security.md); {NOT_REPLACED}"
+    for name, value in chosen.items():
+        if name not in SECRETS and isinstance(value, str) and has_placeholder(value):
+            yield f"{name} = {value}: is used as it is; {NOT_REPLACED}"
+
+
+def _client_password_notices(settings: Settings, environment: Mapping[str, str]) -> Iterator[str]:
+    """Whoever starts a new node with the client's variable has probably meant the password of the main account."""
+    if settings.password != Settings().password or holds_node(Path(settings.data_dir)):
+        return
+    for variable, setting in (("IOTDB_PASSWORD", "password"), ("IOTDB_PASSWORD_FILE", "password_file")):
+        if environment.get(variable, "") not in ("", settings.password):
+            yield f"{variable} is the login of clients: a node takes its first password from {variable_of(setting)}"
 
 
 def password_cost() -> Cost:
@@ -138,19 +274,21 @@ def warnings_about(settings: Settings) -> tuple[str, ...]:
 def files_in(directory: Path) -> list[Path]:
     """The configuration files in a directory. Other spellings of the names count only if the usual ones are absent."""
     usual = [directory / name for name in (YAML_NAME, PROPERTIES_NAME) if os.path.isfile(directory / name)]
-    return usual or sorted(file for file in directory.glob("*") if file.name.lower() in ANY_NAME)
+    if usual or not os.path.isdir(directory):
+        return usual
+    return sorted(file for file in directory.glob("*") if file.name.lower() in ANY_NAME)
 
 
 def _find(place: Path) -> Path:
-    if place.is_file():
+    if os.path.isfile(place):
         return place
     files = files_in(place)
     if len(files) > 1:
         raise StartRefused(f"{place}: has both {files[0].name} and {files[1].name}; keep one of them")
     if not files:
         raise StartRefused(
-            f"{place}: has neither {YAML_NAME} nor {PROPERTIES_NAME}; pass another directory with -c CONF_DIR, or "
-            "write a configuration with 'iotdb-cluster init'"
+            f"{place}: has neither {YAML_NAME} nor {PROPERTIES_NAME}; pass another directory with -c CONF_DIR, "
+            "write a configuration with 'iotdb-cluster init', or use environment variables (docs/deploy.md)"
         )
     return files[0]
 

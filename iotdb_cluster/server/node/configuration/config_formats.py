@@ -6,14 +6,14 @@ A setting's type decides how its value is read. So `password: 0123` and `time_zo
 import codecs
 import re
 from collections.abc import Iterator
-from dataclasses import fields
 from pathlib import Path
 from typing import Any, ClassVar
 
 import yaml
 
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.settings import Settings, similar_name
+from iotdb_cluster.settings import FIELDS, similar_name
+from iotdb_cluster.types.placeholders import placeholder_hint
 
 RENAMED = {"consistency_level": "read_consistency"}
 """Settings of IoTDB 0.10, in lower case, that have another name here."""
@@ -30,7 +30,6 @@ WITHOUT_EFFECT = frozenset(
 )
 """Settings of IoTDB 0.10 or of an earlier release, in lower case, that are accepted but have no effect."""
 
-FIELDS = {item.name: item for item in fields(Settings)}
 QUOTES_HINT = "put a value with special characters in quotes"
 
 
@@ -75,7 +74,7 @@ def from_yaml(data: bytes, notices: list[str]) -> dict[str, Any]:
         elif isinstance(value, list | dict):
             raise StartRefused(f"{key}: takes a single value; {QUOTES_HINT}")
         else:
-            values[key] = _converted(key, key, _plain(key, value)) if isinstance(value, str) else value
+            values[key] = value_of(key, key, value) if isinstance(value, str) else value
     return values
 
 
@@ -100,6 +99,11 @@ def from_properties(data: bytes, notices: list[str]) -> dict[str, Any]:
     return values
 
 
+def value_of(key: str, name: str, text: str) -> object:
+    """The value of the setting `name` in a YAML file or a variable, which spells it `key`. Raises `StartRefused`."""
+    return _converted(key, name, _plain(name, text))
+
+
 def _line_at(data: bytes, place: int) -> int:
     return data.count(b"\n", 0, place) + 1
 
@@ -114,11 +118,11 @@ def _converted(key: str, name: str, value: str) -> object:
     bare = value.strip()
     if kind is int:
         if re.fullmatch(r"[+-]?[0-9]{1,30}", bare) is None:
-            raise StartRefused(f"{key} = {value!r}: must be a whole number")
+            raise StartRefused(f"{key} = {value!r}: must be a whole number{placeholder_hint(value)}")
         return int(bare)
     if kind is bool:
         if bare.lower() not in ("true", "false"):
-            raise StartRefused(f"{key} = {value!r}: must be true or false")
+            raise StartRefused(f"{key} = {value!r}: must be true or false{placeholder_hint(value)}")
         return bare.lower() == "true"
     # Only an invalid value is adjusted, such as `INFO`. Case and spaces count in a password.
     return next((each for each in (value, bare, bare.lower()) if check is None or not check(each)), value)

@@ -15,23 +15,27 @@ from iotdb_cluster.settings import Section, Settings
 
 UNITS = "Units: _ms milliseconds, _s seconds, _mb MiB, _bytes bytes."
 
+SHIPPED = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1}
+"""The file in `conf/` describes a single node, so that a clone serves as it is."""
+
 
 def as_yaml(chosen: Mapping[str, object] | None = None) -> str:
-    """A file with the `chosen` settings first, and the others commented out. Without any, all with their defaults."""
+    """A file with the `chosen` settings first, and the others commented out. Without any, the shipped file."""
     if chosen is None:
-        lines = ["# All settings of a node, with their defaults. `make fix` generates this file from settings.py."]
+        lines = ["# A single node on this machine. `make fix` generates this file from settings.py."]
+        chosen = SHIPPED
     else:
         lines = ["# The settings of one node. It reads them when it starts."]
     lines.append(f"# {UNITS}")
     for item in fields(Settings):
-        if chosen and item.name in chosen:
+        if item.name in chosen:
             lines += _entry(item, chosen[item.name])
     if chosen:
         lines.append("\n\n# ==== All other settings, with their defaults. Remove the '#' in front of one to change it.")
     for section in Section:
         lines.append(f"\n# ---- {section.value}")
         for item in fields(Settings):
-            if item.metadata["section"] is section and item.name not in (chosen or ()):
+            if item.metadata["section"] is section and item.name not in chosen:
                 lines += _entry(item, item.default, "#" if chosen else "")
     return "\n".join(lines) + "\n"
 

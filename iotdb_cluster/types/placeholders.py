@@ -1,0 +1,24 @@
+"""Recognises the placeholders of shells and template tools, which stay in a value if nothing has replaced them."""
+
+import re
+
+NOT_REPLACED = "a node replaces no placeholders, but each setting has an environment variable (docs/deploy.md)"
+
+_MARKED = r"\$\{[^{}]+\}|\$\([A-Za-z_]\w*\)|\$?\{\{[^{}]+\}\}"
+"""Of shells and Compose, of Kubernetes, and of Ansible and Helm. A real value hardly ever contains one."""
+_BARE = r"\$[A-Z_][A-Z0-9_]*|%[A-Z_][A-Z0-9_]*%|<[A-Za-z][A-Za-z _-]*>"
+"""Of shells, of Windows, and of manuals. Parts of a generated password may look like these."""
+
+
+def is_placeholder(value: str) -> bool:
+    """True if the whole value is one. Docker's `--env-file` keeps the quotes around a value, so they do not count."""
+    return re.fullmatch(f"{_MARKED}|{_BARE}", value.strip(" \"'")) is not None
+
+
+def has_placeholder(value: str) -> bool:
+    return is_placeholder(value) or re.search(_MARKED, value) is not None
+
+
+def placeholder_hint(value: object) -> str:
+    """To be appended to a message about a value. Empty if it has no placeholder."""
+    return f"; {NOT_REPLACED}" if isinstance(value, str) and has_placeholder(value) else ""
