@@ -5,7 +5,7 @@ than joining the blocks would have, they are joined for all readers.
 """
 
 import struct
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -42,6 +42,9 @@ _VALUE_BYTES = 40
 JOINED_CELLS = 1 << 20
 JOINED_CELLS_PER_POINT = 4
 """Blocks are joined up to so many cells, or so many for each point. Sparse rows have no empty cells."""
+
+_SEARCHED_ROWS = 256
+"""A reader copies fewer rows of a block faster than it finds its times in them."""
 
 POINTS_PER_VISIT = 20
 """Searching one block for one series takes as long as joining about this many points."""
@@ -141,25 +144,25 @@ class SeriesMemory:
     clean: int
     """The number of the last deletion before `rows`."""
 
-    def points(self) -> Points:
-        """All points without deleted ones. At equal times, the last value counts."""
-        return self._merged(self.blocks, self.rows)
+    def points(self, first: int, last: int) -> Points:
+        """The points between two times, both included, without deleted ones. At equal times, the last value counts."""
+        return self._merged(self.blocks, self.rows, first, last)
 
     def last(self, first: int, last: int) -> tuple[int, Value] | None:
         """The last point between two times, both included. Reads as few blocks as possible."""
-        found = self._merged((), self.rows).between(first, last).last() if self.rows else None
+        found = self._merged((), self.rows, first, last).last() if self.rows else None
         for block in reversed(self.blocks):
             least = first if found is None else found[0] + 1
             if least > last:
                 break
             if block.latest >= least:
-                point = self._merged((block,), ()).between(least, last).last()
+                point = self._merged((block,), (), least, last).last()
                 found = found if point is None else point
         return found
 
-    def _merged(self, blocks: Sequence[MemoryBlock], rows: Sequence[Row]) -> Points:
+    def _merged(self, blocks: Sequence[MemoryBlock], rows: Sequence[Row], first: int, last: int) -> Points:
         types = (*self.former_types, self.data_type)
-        sources = [(self._in_block(block.rows, stored), block.clean) for block in blocks for stored in types]
+        sources = [(self._in_block(each, stored, first, last), each.clean) for each in blocks for stored in types]
         times: list[Times] = []
         values: list[Values] = []
         for points, clean in [*sources, (self._waiting(rows), self.clean)] if rows else sources:
@@ -172,7 +175,8 @@ class SeriesMemory:
         all_times = (times[0] if len(times) == 1 else np.concatenate(times)).astype(TIME, copy=False)
         all_values = values[0] if len(values) == 1 else np.concatenate(values)
         chosen = selection_of_latest(all_times)
-        return Points(all_times, all_values) if chosen is None else Points(all_times[chosen], all_values[chosen])
+        merged = Points(all_times, all_values) if chosen is None else Points(all_times[chosen], all_values[chosen])
+        return merged.between(first, last)
 
     def _waiting(self, rows: Sequence[Row]) -> Points:
         """The points in single rows."""
@@ -186,14 +190,20 @@ class SeriesMemory:
                     values.append(row[at])
         return Points(np.array(times, dtype=TIME), array_of(values, self.data_type))
 
-    def _in_block(self, rows: DeviceRows, stored: DataType) -> Points | None:
-        """The points of one type in a block, in its order."""
+    def _in_block(self, block: MemoryBlock, stored: DataType, first: int, last: int) -> Points | None:
+        """The points of one type in a block, in its order. Other times are left out where that is cheap."""
+        rows = block.rows
         at = bisect_left(rows.devices, self.device)
+        if rows.devices[at : at + 1] != (self.device,) or block.latest < first:
+            return None
         column = rows.columns.get((self.measurement, stored))
-        if column is None or rows.devices[at : at + 1] != (self.device,):
+        if column is None:
             return None
         low, high = rows.bounds(at)
-        return column.slice(low, high).present(rows.times[low:high])
+        if high - low >= _SEARCHED_ROWS and self.device not in block.index.unsorted:
+            low = bisect_left(rows.times, first, low, high, key=int)
+            high = bisect_right(rows.times, last, low, high, key=int)
+        return column.slice(low, high).present(rows.times[low:high]) if low < high else None
 
 
 class MemoryTable:

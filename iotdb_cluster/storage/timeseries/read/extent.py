@@ -27,5 +27,5 @@ class Extent:
 def extent_of(view: SeriesView, access: FileAccess, first: int, last: int) -> Extent:
     """How much a reader of this series must read between two times, both included."""
     parts = {(each.reader.file.directory_path, each.part) for _, each, _, _ in parts_between(view, access, first, last)}
-    in_memory = sum(len(memory.points().between(first, last)) for memory in view.memory)
+    in_memory = sum(len(memory.points(first, last)) for memory in view.memory)
     return Extent(frozenset(path for path, _ in parts), sum(part.rows for _, part in parts), in_memory)

@@ -131,7 +131,7 @@ def open_reader(view: SeriesView, access: FileAccess, condition: Filter | None) 
     first, last = time_bounds(condition)
     segments = [Segment(low, high, age, part) for age, part, low, high in parts_between(view, access, first, last)]
     for age, memory in enumerate(view.memory, len(view.files)):
-        points = memory.points().between(first, last)
+        points = memory.points(first, last)
         if len(points):
             segments.append(Segment(int(points.times[0]), int(points.times[-1]), age, points))
     # Only points within the bounds are loaded, so a condition that is just a time range needs no further check.
