@@ -5,7 +5,7 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from iotdb_cluster.apps.backup.parts import ALL_BUCKETS
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.jobs.compaction import pieces_of
+from iotdb_cluster.storage.timeseries.jobs.file_rows import pieces_of
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
@@ -57,7 +57,7 @@ def final_rows(
         return widened.convert(select_devices(rows, devices))
 
     pieces = [pieces_of(opened, source, deletions, span, select, devices) for source in own]
-    for rows in merged(pieces, StoreSettings().rows_per_row_group_with(widest)):
+    for rows in merged(pieces, StoreSettings().rows_per_piece_with(widest)):
         if len(kept := rows.with_values()):
             yield kept
 

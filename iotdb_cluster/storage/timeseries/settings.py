@@ -6,9 +6,6 @@ from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.sizes import MIB
 
-ROW_GROUP_CELLS = 1 << 19
-"""The greatest number of cells in a row group, with the empty ones. A compaction has about ten row groups in memory."""
-
 
 @dataclass(frozen=True, slots=True)
 class StoreSettings:
@@ -18,6 +15,14 @@ class StoreSettings:
     """The store asks for a flush when its points in memory exceed this."""
     rows_per_row_group: int = 65_536
     """Rows that are read together. A larger value speeds up reads of whole series and slows down short ranges."""
+    piece_cells: int = 1 << 19
+    """Cells that a merge handles at a time, with the empty ones. It has about ten such pieces in memory."""
+    least_group_rows: int = 1_024
+    """Many columns or long strings shorten a row group only to so many rows. Each column of it costs 600 bytes."""
+    most_group_cells: int = 1 << 23
+    """No row group has more cells, because a writer and a reader of all columns have a whole one in memory."""
+    group_text_bytes: int = 4 * MIB
+    """Strings of this size end a row group. A reader of one string decodes them all, and they must fit the cache."""
     statistics_rows: int = 512
     """A device with so many rows in a row group has statistics there. They take up to 64 bytes for each series."""
     scaled_rows: int = 512
@@ -61,6 +66,11 @@ class StoreSettings:
     format: int = NEWEST_FORMAT
     """The format of the cluster, which new files have."""
 
+    def rows_per_piece_with(self, columns: int) -> int:
+        """The rows that a merge handles at a time. There are no columns if all points are deleted."""
+        return max(1, min(self.rows_per_row_group, self.piece_cells // max(1, columns)))
+
     def rows_per_row_group_with(self, columns: int) -> int:
-        """The rows that are read together from a file with this many columns. It has none if all points are deleted."""
-        return max(1, min(self.rows_per_row_group, ROW_GROUP_CELLS // max(1, columns)))
+        """A row group is one piece, unless that has too few rows for compression and statistics."""
+        least = min(self.rows_per_row_group, self.least_group_rows, self.most_group_cells // max(1, columns))
+        return max(least, self.rows_per_piece_with(columns))

@@ -68,7 +68,7 @@ def test_a_mistake_is_undone_with_all_properties_and_a_repetition_changes_nothin
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 30))])
 def test_points_and_counts_are_those_of_a_model(server, dest, merge, monkeypatch, seed):
-    monkeypatch.setattr(StoreSettings, "rows_per_row_group_with", lambda settings, columns: 17)
+    monkeypatch.setattr(StoreSettings, "rows_per_piece_with", lambda settings, columns: 17)
     monkeypatch.setattr(saved_rows, "CALL_BYTES", 300)
     chance = random.Random(seed)
     cells = [(f"root.a.d{n}", name, at) for n in range(6) for name in "vw" for at in range(-3, 9 if n else 40)]

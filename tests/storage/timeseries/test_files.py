@@ -198,8 +198,16 @@ def test_long_texts_make_small_row_groups(bench: Any, monkeypatch: pytest.Monkey
     assert list(enumerate(texts)) == read_all(bench.store, "root.sg.d.t")
 
 
-def test_many_columns_make_small_row_groups(bench: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("iotdb_cluster.storage.timeseries.settings.ROW_GROUP_CELLS", 40)
+@pytest.mark.parametrize(
+    "limits",
+    [
+        {"piece_cells": 40, "least_group_rows": 2},
+        {"piece_cells": 16, "least_group_rows": 5},
+        {"piece_cells": 16, "most_group_cells": 40},
+    ],
+)
+def test_many_columns_make_small_row_groups(bench_over: Any, limits: dict[str, int]) -> None:
+    bench = bench_over(**limits)
     names = [f"s{n}" for n in range(8)]
     bench.device("root.sg.d", **dict.fromkeys(names, I))
     for number in range(4):

@@ -417,7 +417,7 @@ def test_many_small_flushes_in_order_are_merged_and_large_ones_are_not(bench_ove
 
 def test_a_compaction_keeps_no_file_mapped(bench_over: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the whole input counts as memory of the node."""
-    monkeypatch.setattr("iotdb_cluster.storage.timeseries.jobs.compaction._MAPPED_BYTES", 1)
+    monkeypatch.setattr("iotdb_cluster.storage.timeseries.jobs.file_rows._MAPPED_BYTES", 1)
     bench = bench_over(compact_at_tiers=3, rows_per_row_group=10)
     bench.device("root.sg.d", s=I)
     for start in range(3):

@@ -43,6 +43,9 @@ from tests.storage.timeseries.timeseries_model import (
 
 SETTINGS = StoreSettings(
     rows_per_row_group=4,
+    piece_cells=8,
+    least_group_rows=3,
+    group_text_bytes=100,
     statistics_rows=2,
     scaled_rows=2,
     hour_points=1,

@@ -2,15 +2,16 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
-from itertools import count, product
+from itertools import product
 
 from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.choice import Choice
+from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, pieces_of
 from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name, needed_deletions
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList, Span, spans_left, without_deleted
+from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, Span, spans_left
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
     Layout,
     Share,
@@ -23,15 +24,16 @@ from iotdb_cluster.storage.timeseries.parquet.file_layout import (
 )
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
-from iotdb_cluster.storage.timeseries.parquet.merging import Piece, merged, regrouped, rows_within
+from iotdb_cluster.storage.timeseries.parquet.merging import merged, regrouped
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache, verify_file
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.paths import series_path
 
-_MAPPED_BYTES, _FOOTERS_BYTES = 2 << 20, 64 << 20
-"""What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""
+_FOOTERS_BYTES = 64 << 20
+"""The memory of the input files that stay open."""
 
 
 @dataclass(slots=True)
@@ -146,7 +148,7 @@ class CompactionJob(Job):
             yield Share(columns, (device,), share.rows // len(share.devices))
 
     def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
-        task = self._task
+        task, settings = self._task, self._place.settings
         plan = self._place.plan(task.choice.database, self._next_file, self._version, task.base, signature)
         files = [each for each in task.choice.files if devices is None or not devices.isdisjoint(each[1].devices)]
         columns = task.widened.with_former_keys(signature)
@@ -158,9 +160,13 @@ class CompactionJob(Job):
 
         def rows() -> Iterator[DeviceRows]:
             opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
-            sources = [pieces_of(opened, each, task.base.deletions, span, select, devices, columns) for each in files]
-            row_target = self._place.settings.rows_per_row_group_with(len(signature))
-            return regrouped(merged(sources, row_target), row_target)
+            deletions, row_target = task.base.deletions, settings.rows_per_row_group_with(len(signature))
+            if _are_wide(files, len(signature), settings):
+                merge = WideMerge(opened, files, deletions, span, select, devices, task.widened.with_former_keys)
+                return merge.row_groups(signature, row_target, max(1, settings.piece_cells // row_target))
+            sources = [pieces_of(opened, each, deletions, span, select, devices, columns) for each in files]
+            piece_rows = settings.rows_per_piece_with(len(signature))
+            return regrouped(merged(sources, piece_rows), row_target)
 
         return write_data_file(self._place.disk, replace(plan, before_write=self._check_stop), rows)
 
@@ -193,32 +199,9 @@ class CompactionJob(Job):
         self._place.disk.remove(begun + TEMPORARY_SUFFIX)
 
 
-def pieces_of(
-    opened: OpenedFiles,
-    source: Indexed,
-    deletions: Sequence[Deletion],
-    span: Span,
-    select: Callable[[DeviceRows], DeviceRows] = lambda rows: rows,
-    devices: frozenset[str] | None = None,
-    columns: frozenset[ColumnKey] | None = None,
-) -> Iterator[Piece]:
-    """The rows of a file within a span of time, without deleted ones, by row group.
-
-    With `devices`, row groups without any of them are skipped. With `columns`, others need not be decoded.
-    """
-    file, index = source
-    # Each column is read once, so there is no cache.
-    reader = FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), file, index)
-    per_opening = max(1, _MAPPED_BYTES * len(index.row_groups) // file.size)
-    reads = count(1)
-
-    def read(row_group: int) -> DeviceRows:
-        rows = reader.rows(row_group, columns)
-        if next(reads) % per_opening == 0 or row_group == len(index.row_groups) - 1:
-            opened.forget(file.directory_path)
-        return without_deleted(rows_within(select(rows), span), file.clean, deletions)
-
-    for row_group in range(len(index.row_groups)):
-        _, first, last = index.extent_of(row_group)
-        if first <= span[1] and span[0] <= last and not (devices and devices.isdisjoint(index.rows_in(row_group)[0])):
-            yield Piece(index.first_key_of(row_group), partial(read, row_group))
+def _are_wide(files: Sequence[Indexed], columns: int, settings: StoreSettings) -> bool:
+    """True if a new row group is larger than a piece, unless most rows are sparse and so take little memory."""
+    if settings.rows_per_row_group_with(columns) == settings.rows_per_piece_with(columns):
+        return False
+    dense_cells = sum([file.rows * len(index.types) for file, index in files if not index.is_sparse])
+    return not is_sparse(dense_cells, sum([file.rows for file, _ in files]), columns)

@@ -227,6 +227,11 @@ class FileIndex:
         at = int(self.extents[row_group, 0])
         return self.devices[self._device_at(at)], self.parts.min_time.at(at)
 
+    def last_key_of(self, row_group: int) -> tuple[str, int]:
+        """The device and time of the last row in a row group."""
+        at = int(self.extents[row_group, 1]) - 1
+        return self.devices[self._device_at(at)], self.parts.max_time.at(at)
+
     def _device_at(self, part: int) -> int:
         """The position of the device of a part."""
         return int(np.searchsorted(self.part_starts[:], part, "right")) - 1

@@ -1,6 +1,6 @@
 """Merges sorted rows of several sources in bounded memory."""
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -109,6 +109,12 @@ def rows_within(rows: DeviceRows, span: Span) -> DeviceRows:
     return rows.where((rows.times >= span[0]) & (rows.times <= span[1]))
 
 
+def rows_between(rows: DeviceRows, first: Key, last: Key) -> DeviceRows:
+    """The sorted rows from a first to a last key."""
+    low, high = _rows_up_to(rows, (first[0], first[1] - 1)), _rows_up_to(rows, last)
+    return rows.slice(low, high) if low < high else rows.where(np.zeros(len(rows), np.bool_))
+
+
 def _last_key(rows: DeviceRows) -> Key:
     return rows.devices[-1], int(rows.times[-1])
 
@@ -126,4 +132,4 @@ def _rows_up_to(rows: DeviceRows, key: Key) -> int:
     low = int(rows.ends[at - 1]) if at else 0
     if at == len(rows.devices) or rows.devices[at] != device:
         return low
-    return low + int(np.searchsorted(rows.times[low : int(rows.ends[at])], time, "right"))
+    return bisect_right(rows.times, time, low, int(rows.ends[at]), key=int)

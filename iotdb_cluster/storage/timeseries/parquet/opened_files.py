@@ -3,6 +3,7 @@
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cached_property
 from threading import Lock
 from typing import Any
 
@@ -11,10 +12,11 @@ import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
+from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY
 from iotdb_cluster.types.disk import Disk
 
-FOOTER_FACTOR, TEXT_FACTOR = 12, 4
-"""An open file needs 12 times as much memory as its footer on disk, but only 4 times as much as our texts in it."""
+FOOTER_FACTOR, TEXT_FACTOR = 12, 5
+"""An open file needs 12 times as much memory as its footer on disk, but only 5 times as much as our texts in it."""
 
 
 class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
@@ -25,6 +27,12 @@ class OpenedFile(pq.ParquetFile):  # type: ignore[misc]
         super().__init__(source, read_dictionary=dictionaries, page_checksum_verification=True)
         texts = sum(map(len, (self.metadata.metadata or {}).values()))
         self.memory_bytes: int = FOOTER_FACTOR * (self.metadata.serialized_size - texts) + TEXT_FACTOR * texts
+
+    @cached_property
+    def statistics_words(self) -> list[bytes]:
+        """The statistics in the footer. They are split once, because each of thousands of columns needs its word."""
+        words: list[bytes] = self.metadata.metadata.get(STATISTICS_KEY.encode(), b"").split()
+        return words
 
     def _build_nested_paths(self) -> dict[str, list[int]]:
         return {}

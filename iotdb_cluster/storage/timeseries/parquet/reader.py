@@ -25,7 +25,6 @@ from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, uns
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
     NOT_SCALED,
-    STATISTICS_KEY,
     FileForm,
     FileIndex,
     Fill,
@@ -193,8 +192,7 @@ class FileReader:
         if found is None:
             described = np.flatnonzero(self.has_statistics(self.index.parts.rows[:]))
             with self._parquet() as parquet:
-                text = parquet.metadata.metadata.get(STATISTICS_KEY.encode(), b"")
-                found = described, read_table(text, position - len(FIXED_COLUMNS), len(described))
+                found = described, read_table(parquet.statistics_words, position - len(FIXED_COLUMNS), len(described))
             self._access.statistics.put(
                 (self._path, position), found, _ENTRY_BYTES + described.nbytes + found[1].nbytes
             )

@@ -60,11 +60,11 @@ def _as_numbers(values: NDArray[np.generic]) -> Table:
     return values.astype(np.float64).view(np.int64) if values.dtype.kind == "f" else values.astype(np.int64)
 
 
-def read_table(text: bytes, column: int, parts: int) -> Table:
+def read_table(words: Sequence[bytes], column: int, parts: int) -> Table:
     """The table of the measurement at a position, for so many parts. Raise `MalformedInput` if it is damaged."""
     try:
         stream = zlib.decompressobj()
-        data = stream.decompress(base64.b64decode(text.split()[1 + column]), 8 * _ROWS * parts + 1)
+        data = stream.decompress(base64.b64decode(words[1 + column]), 8 * _ROWS * parts + 1)
         if not stream.eof:  # The checksum is at the end.
             raise ValueError("a table has no end")
         return np.frombuffer(data, _NUMBER).reshape(_ROWS, parts)

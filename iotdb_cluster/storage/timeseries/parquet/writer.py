@@ -50,6 +50,7 @@ from iotdb_cluster.types.schema import DataType
 
 TEMPORARY_SUFFIX = ".tmp"
 _GROUP_MAX_BYTES = 64 * 1024 * 1024
+"""The strings of a row group with several rows are never larger."""
 _BUFFER_BYTES = 1024 * 1024
 _NO_PART_ROWS = 1 << 30
 """No part has so many rows. So a sparse file has no statistics, which could outweigh its points."""
@@ -228,24 +229,13 @@ class _Writer:
                 points, rows = points + piece.points, rows + len(piece)
                 if only_if_dense and is_sparse(points, rows, len(self._plan.signature)):
                     raise _MayBeSparse
-                most = self._most_rows(piece)
-                for low in range(0, len(piece), most):
-                    self._write(piece.slice(low, min(low + most, len(piece))))
+                for low, high in _text_groups(piece, self._plan.thresholds):
+                    self._write(piece if high - low == len(piece) else piece.slice(low, high))
                 del piece  # frees its rows before the next ones are read
             return None if self._parquet is None else self._finish()
         finally:
             if self._file is not None:
                 self._file.close()
-
-    @staticmethod
-    def _most_rows(piece: DeviceRows) -> int:
-        """The greatest number of rows in one row group. Long texts reduce it."""
-        if isinstance(piece.columns, SparseColumns) and DataType.TEXT in piece.columns.cells:
-            texts = piece.columns.cells[DataType.TEXT]
-            widest = int(np.bincount(texts.rows, list(map(len, texts.values))).max(initial=0))
-        else:
-            widest = sum(max(map(len, piece.columns[key].values)) for key in piece.columns if key[1] is DataType.TEXT)
-        return max(1, _GROUP_MAX_BYTES // max(1, widest))
 
     def _open(self, first: DeviceRows) -> None:
         """Begin the file. Its first row group decides the form and the encodings."""
@@ -405,6 +395,25 @@ class _SparseWriter(_Writer):
         cells = dict(cells_of(rows.columns, len(rows))).get(data_type, none)
         places = {name: at for at, (name, of) in enumerate(self._plan.signature) if of is data_type}
         return cells_to_arrow(replace(cells, columns=cells.columns_in(places)), len(rows), data_type, binary=binary)
+
+
+def _text_groups(piece: DeviceRows, thresholds: StoreSettings) -> Iterator[tuple[int, int]]:
+    """Divide a piece into row groups by the size of its strings. Most pieces stay whole."""
+    sizes = np.zeros(len(piece), np.int64)
+    if not isinstance(piece.columns, SparseColumns):
+        for key in piece.columns:
+            if key[1] is DataType.TEXT:
+                sizes += np.fromiter(map(len, piece.columns[key].values), np.int64, len(piece))
+    elif (texts := piece.columns.cells.get(DataType.TEXT)) is not None:
+        np.add.at(sizes, texts.rows, np.fromiter(map(len, texts.values), np.int64, len(texts.rows)))
+    before = np.append(0, sizes.cumsum())
+    low = 0
+    while low < len(piece):
+        limits = before[low] + np.array([thresholds.group_text_bytes, _GROUP_MAX_BYTES])
+        wanted, allowed = (before.searchsorted(limits, "right") - 1).tolist()
+        high = max(low + 1, min(allowed, max(wanted, low + thresholds.least_group_rows)))
+        yield low, high
+        low = high
 
 
 def _column_of(rows: DeviceRows, key: ColumnKey) -> Column:

@@ -1,0 +1,134 @@
+"""Reads the rows of data files for a merge: whole row groups, or some columns at a time if the files are wide."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import count
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
+from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span, without_deleted
+from iotdb_cluster.storage.timeseries.parquet.merging import Key, Piece, merged, regrouped, rows_between, rows_within
+from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
+from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.read.visible_cells import ROW
+
+_MAPPED_BYTES = 2 << 20
+"""What was read of an open file counts as memory, so it is closed now and then. Each opening parses its footer."""
+
+Select = Callable[[DeviceRows], DeviceRows]
+
+
+def pieces_of(
+    opened: OpenedFiles,
+    source: Indexed,
+    deletions: Sequence[Deletion],
+    span: Span,
+    select: Select = lambda rows: rows,
+    devices: frozenset[str] | None = None,
+    columns: frozenset[ColumnKey] | None = None,
+) -> Iterator[Piece]:
+    """The rows of a file within a span of time, without deleted ones, by row group.
+
+    With `devices`, row groups without any of them are skipped. With `columns`, others need not be decoded.
+    """
+    file, index = source
+    reader = _reader_of(opened, source)
+    per_opening = max(1, _MAPPED_BYTES * len(index.row_groups) // file.size)
+    reads = count(1)
+
+    def read(row_group: int) -> DeviceRows:
+        rows = reader.rows(row_group, columns)
+        if next(reads) % per_opening == 0 or row_group == len(index.row_groups) - 1:
+            opened.forget(file.directory_path)
+        return without_deleted(rows_within(select(rows), span), file.clean, deletions)
+
+    for row_group in _row_groups_with(source, span, devices):
+        yield Piece(index.first_key_of(row_group), partial(read, row_group))
+
+
+def _reader_of(opened: OpenedFiles, source: Indexed) -> FileReader:
+    """A merge reads most columns once, so there is no cache."""
+    return FileReader(FileAccess(opened, ReadCache(0), ReadCache(0)), *source)
+
+
+def _row_groups_with(source: Indexed, span: Span, devices: frozenset[str] | None) -> Iterator[int]:
+    _, index = source
+    for row_group in range(len(index.row_groups)):
+        _, first, last = index.extent_of(row_group)
+        if first <= span[1] and span[0] <= last and not (devices and devices.isdisjoint(index.rows_in(row_group)[0])):
+            yield row_group
+
+
+@dataclass(frozen=True, slots=True)
+class WideMerge:
+    """Merges files whose row groups are too large to have several of them in memory. The oldest file comes first.
+
+    The times alone decide which rows a new row group gets. Then it is filled with one band of columns after the other.
+    So memory holds the new row group, and one band of each old one that overlaps with it.
+    """
+
+    opened: OpenedFiles
+    files: Sequence[Indexed]
+    deletions: Sequence[Deletion]
+    span: Span
+    select: Select
+    devices: frozenset[str] | None
+    with_former_keys: Callable[[Sequence[ColumnKey]], frozenset[ColumnKey]]
+    """The stored columns that `select` converts to some columns."""
+
+    def row_groups(self, keys: Sequence[ColumnKey], row_target: int, band_columns: int) -> Iterator[DeviceRows]:
+        """The merged rows with these columns, about `row_target` at a time."""
+        bands = [keys[low : low + band_columns] for low in range(0, len(keys), band_columns)]
+        for first, last in self._borders(row_target):
+            rows = self._row_group(first, last, bands)
+            if len(rows):
+                yield rows
+            del rows  # frees them before the next ones are read
+
+    def _borders(self, row_target: int) -> list[tuple[Key, Key]]:
+        """The first and the last key of each new row group."""
+
+        def select(rows: DeviceRows) -> DeviceRows:
+            # A row without any column would not count. Only deletions of whole rows affect this one.
+            return self.select(replace(rows, columns={ROW: Column(np.ones(len(rows), np.bool_))}))
+
+        sources = [
+            pieces_of(self.opened, each, self.deletions, self.span, select, self.devices, frozenset())
+            for each in self.files
+        ]
+        return [
+            ((rows.devices[0], int(rows.times[0])), (rows.devices[-1], int(rows.times[-1])))
+            for rows in regrouped(merged(sources, row_target), row_target)
+        ]
+
+    def _row_group(self, first: Key, last: Key, bands: Sequence[Sequence[ColumnKey]]) -> DeviceRows:
+        overlapping = [
+            (_reader_of(self.opened, source), row_group)
+            for source in self.files
+            for row_group in _row_groups_with(source, self.span, self.devices)
+            if source[1].first_key_of(row_group) <= last and first <= source[1].last_key_of(row_group)
+        ]
+        found = [joined([self._read(*each, band, first, last) for each in overlapping]) for band in bands]
+        for reader, _ in overlapping:
+            self.opened.forget(reader.file.directory_path)
+        return _side_by_side(found)
+
+    def _read(self, reader: FileReader, row_group: int, band: Sequence[ColumnKey], first: Key, last: Key) -> DeviceRows:
+        rows = rows_between(reader.rows(row_group, self.with_former_keys(band)), first, last)
+        rows = without_deleted(rows_within(self.select(rows), self.span), reader.file.clean, self.deletions)
+        # A sparse file returns all its columns.
+        columns = {key: column for key in band if (column := rows.columns.get(key)) is not None}
+        return replace(rows, columns=columns).with_values()
+
+
+def _side_by_side(bands: Sequence[DeviceRows]) -> DeviceRows:
+    """Join sorted rows that have different columns. A band lacks the rows in which it has no value."""
+    all_rows = joined([replace(band, columns={}) for band in bands])
+    columns: dict[ColumnKey, Column] = {}
+    for band in bands:
+        columns.update((band if len(band) == len(all_rows) else joined([all_rows, band])).columns)
+    return replace(all_rows, columns=columns)

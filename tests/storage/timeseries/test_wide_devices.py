@@ -1,0 +1,115 @@
+"""Row groups stay long enough for compression and statistics, however wide a device is, and a merge stays small."""
+
+import numpy as np
+import pytest
+
+from iotdb_cluster.storage.timeseries.parquet.format import FileForm
+from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.plans import DeletePlan, WidenPlan, WidenStep
+from iotdb_cluster.types.precision import LEAST_TIME
+from tests.storage.timeseries.aggregates import D, I, T
+from tests.storage.timeseries.timeseries_model import block, read_all, tablet
+
+DEVICE = "root.sg.d"
+NAMES = [f"s{number:02}" for number in range(12)]
+WIDE = {"piece_cells": 32, "least_group_rows": 8, "statistics_rows": 8, "scaled_rows": 8, "compact_at_tiers": 2}
+"""A piece has two rows of all columns, and a band has four columns."""
+
+
+def flush_rows(bench, times, value=0.5, names=NAMES, data_type=D):
+    times = list(times)
+    bench.write(tablet(DEVICE, dict.fromkeys(names, (data_type, [value] * len(times))), times))
+    bench.flush()
+
+
+@pytest.fixture
+def wide(bench_over):
+    bench = bench_over(**WIDE)
+    bench.device(DEVICE, **dict.fromkeys(NAMES, D))
+    return bench
+
+
+@pytest.mark.parametrize("columns", [1, 500, 1_025, 5_000, 16_000])
+def test_a_row_group_has_enough_rows_for_statistics_and_scaling(columns):
+    settings = StoreSettings()
+    assert settings.rows_per_row_group_with(columns) >= max(settings.statistics_rows, settings.scaled_rows)
+
+
+def test_a_merge_keeps_long_row_groups_and_decodes_one_band_at_a_time(wide, monkeypatch):
+    flush_rows(wide, range(12))
+    flush_rows(wide, range(8, 24), 1.5)
+    widths, rows = [], FileReader.rows
+
+    def noting_widths(reader, row_group, wanted):
+        found = rows(reader, row_group, wanted)
+        widths.append(len(found.columns))
+        return found
+
+    monkeypatch.setattr(FileReader, "rows", noting_widths)
+    assert wide.compact()
+    (index,) = wide.indexes
+    assert ((8, 8, 8), FileForm.SCALED, 4) == (index.row_groups, index.form, max(widths))
+    for name in NAMES:
+        assert [(time, 0.5 if time < 8 else 1.5) for time in range(24)] == read_all(wide.store, f"{DEVICE}.{name}")
+
+
+def test_expired_rows_do_not_shorten_the_first_row_group(wide):
+    flush_rows(wide, range(12))
+    wide.write(DeletePlan(5, DEVICE))
+    flush_rows(wide, range(12, 22))
+    assert wide.compact()
+    assert [((8, 8), FileForm.SCALED)] == [(index.row_groups, index.form) for index in wide.indexes]
+
+
+def test_bands_with_different_rows_are_joined(wide):
+    """One band loses rows to deletions of its series, and a row goes when it has lost its values in all bands."""
+    flush_rows(wide, [LEAST_TIME, *range(1, 10)])
+    for name in NAMES[:4]:
+        wide.write(DeletePlan(6, f"{DEVICE}.{name}", 2))
+    for name in NAMES[4:]:
+        wide.write(DeletePlan(7, f"{DEVICE}.{name}", 6))
+    flush_rows(wide, range(10, 20))
+    assert wide.compact()
+    assert [19] == [sum(index.row_groups) for index in wide.indexes]
+    assert [LEAST_TIME, 1, *range(7, 20)] == [time for time, _ in read_all(wide.store, f"{DEVICE}.s00")]
+    assert [LEAST_TIME, *range(1, 6), *range(8, 20)] == [time for time, _ in read_all(wide.store, f"{DEVICE}.s11")]
+
+
+def test_a_merge_of_wide_files_converts_widened_series(bench_over):
+    bench = bench_over(**WIDE)
+    bench.device(DEVICE, **dict.fromkeys(NAMES, I))
+    flush_rows(bench, range(10), 7, data_type=I)
+    bench.write(WidenPlan(f"{DEVICE}.s05", D, WidenStep.FINISH, "a"))
+    flush_rows(bench, range(10, 30), 8, [name for name in NAMES if name != "s05"], I)
+    assert bench.compact()
+    assert [D] == [index.columns["s05"][1] for index in bench.indexes]
+    assert [(time, 7.0) for time in range(10)] == read_all(bench.store, f"{DEVICE}.s05")
+
+
+def test_a_sparse_file_is_merged_with_a_wide_one(bench_over):
+    names = [f"s{number:03}" for number in range(260)]
+    bench = bench_over(**WIDE | {"piece_cells": 800})
+    bench.device(DEVICE, **dict.fromkeys(names, D))
+    bench.write(block("root.sg", [(DEVICE, 5 + at % 8, {(name, D): 2.5}) for at, name in enumerate(names)]))
+    bench.flush()
+    flush_rows(bench, range(10), names=names)
+    assert [True, False] == [index.is_sparse for index in bench.indexes]
+    assert bench.compact()
+    for at in (0, 7, 150, 259):
+        expected = {5 + at % 8: 2.5} | dict.fromkeys(range(10), 0.5)
+        assert sorted(expected.items()) == read_all(bench.store, f"{DEVICE}.{names[at]}")
+
+
+@pytest.mark.parametrize(
+    ("lengths", "row_groups"),
+    [([10] * 25, (10, 10, 5)), ([0] * 20 + [30] * 7, (23, 3, 1)), ([500] * 5, (2, 2, 1))],
+)
+def test_long_strings_end_a_row_group_once_it_has_the_least_rows(bench_over, lengths, row_groups):
+    bench = bench_over(group_text_bytes=100, least_group_rows=2)
+    bench.device(DEVICE, event=T)
+    texts = [np.random.default_rng(at).bytes(length) for at, length in enumerate(lengths)]
+    bench.write(tablet(DEVICE, {"event": (T, texts)}, list(range(len(texts)))))
+    bench.flush()
+    assert [row_groups] == [index.row_groups for index in bench.indexes]
+    assert list(enumerate(texts)) == read_all(bench.store, f"{DEVICE}.event")
