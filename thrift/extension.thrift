@@ -613,8 +613,11 @@ service ClientExtension extends rpc.TSIService {
   /** Whether `root` can log in with the password `root`. Needs no session, and does not count as a failed login. */
   bool hasDefaultPassword()
 
-  /** As executeQueryStatement; saves the call that finds out that a short answer was all. */
-  QueryAnswer query(1: rpc.TSExecuteStatementReq request)
+  /**
+   * As executeQueryStatement; saves the call that finds out that a short answer was all. `leftMs` may tell how long
+   * the client will wait. A busy node first runs the queries that can still finish.
+   */
+  QueryAnswer query(1: rpc.TSExecuteStatementReq request, 2: i64 leftMs)
 
   /** Write blocks; each row is written or refused by itself. */
   InsertBlocksAnswer insertBlocks(1: InsertBlocksRequest request)

@@ -28,6 +28,9 @@ BURSTS = 7.5
 """The load of many connections lasts so many times `--seconds`. By default that is longer than a client's timeout."""
 DEVICES, SERIES, ROWS = 2_000, 4, 50
 WIDE_QUERY = "SELECT stddev(*) FROM root.wide.* ALIGN BY DEVICE"
+SLOW_QUERY = "SELECT count(s) FROM root.slow.d GROUP BY ([0, {}), 1ms) HAVING count(s) > 0"
+"""It costs CPU time in proportion to its windows, so it stays slow however well devices are read."""
+SLOW_CPU_S, TRIED_WINDOWS = 6, 30_000_000
 INSERT_ROWS = 2_500
 TABLETS, TABLET_ROWS, TABLET_COLUMNS = 20, 500_000, 10
 SMALL_MACHINE = Memory(total_mb=2_048, available_mb=2_048)
@@ -37,9 +40,15 @@ Work = Callable[[Session], None]
 
 
 def overload(run: Run) -> None:
-    """Wide queries and long INSERTs from 32 connections beside single rows, and twenty tablets of 44 MB at once."""
+    """Wide queries, slow queries and long INSERTs from 32 connections beside single rows, and twenty large tablets."""
+    cases = {
+        "wide queries": _wide_queries,
+        "slow queries": _slow_queries,
+        "long INSERTs": _long_inserts,
+        "tablets": _tablets,
+    }
     for cluster in run.clusters:
-        for name, measure in (("wide queries", _wide_queries), ("long INSERTs", _long_inserts), ("tablets", _tablets)):
+        for name, measure in cases.items():
             if run.only in name:
                 measure(run, cluster)
 
@@ -61,6 +70,21 @@ def _wide_queries(run: Run, cluster: Cluster) -> None:
     few_rate = _rate_under_load(run, cluster, "wide queries", query, port, FEW)
     many_rate = _rate_under_load(run, cluster, "wide queries", query, port, MANY)
     run.add(f"wide queries, rate with {MANY} connections against {FEW}", cluster, many_rate / few_rate)
+
+
+def _slow_queries(run: Run, cluster: Cluster) -> None:
+    """One query alone takes almost a third of a client's timeout."""
+    port = cluster.port(Protocol.CURRENT, "slow")
+    cluster.session.insert_row("root.slow.d", 0, ["s"], [1.5])
+    tried_ms = cluster.query_ms(SLOW_QUERY.format(run.scaled(TRIED_WINDOWS)), [1])
+    assert tried_ms, "each release answers it"
+    sql = SLOW_QUERY.format(int(run.scaled(TRIED_WINDOWS) * run.scale * 1000 * SLOW_CPU_S / tried_ms))
+
+    def query(session: Session) -> None:
+        with session.query(sql) as result:
+            check(result.to_arrow(), [1], sql)
+
+    _rate_under_load(run, cluster, "slow queries", query, port, MANY)
 
 
 def _long_inserts(run: Run, cluster: Cluster) -> None:

@@ -2,12 +2,14 @@
 
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from math import inf
 
 from iotdb_cluster.errors import Overloaded
 from iotdb_cluster.system.fair_semaphore import POLL_S, FairSemaphore, Permit
 from iotdb_cluster.system.frame_budget import FrameBudget, Share
+from iotdb_cluster.system.statement_cost import LONG_CPU_S, StatementCost
 
 SMALL_REQUEST_BYTES = 256 * 1024
 """A request up to this size needs no share of the budget."""
@@ -15,8 +17,12 @@ SMALL_REQUEST_BYTES = 256 * 1024
 LIGHT_CPU_S = 0.02
 """A statement is heavy once it has used so much CPU time in one request."""
 
-LONG_S = 10.0
-"""After this time, a statement exchanges its permit for one for long work. So an INTO of hours blocks no dashboard."""
+LONG_S = 30.0
+"""After this time or `LONG_CPU_S`, a statement exchanges its permit for one for long work.
+
+So an INTO of hours blocks no dashboard. The time is longer than a client waits by default. Otherwise statements that
+are slow only because of each other would let further ones in, and become slower still.
+"""
 
 WAIT_SHARE = 0.25
 """A request waits for at most this part of its timeout. The rest is for the work itself."""
@@ -91,9 +97,17 @@ class Ticket:
         self._share: Share | None = None
         self._held_permit: tuple[FairSemaphore, Permit] | None = None
         self._long_at_s = inf
+        self._long_at_cpu_s = inf
+        self._cost: StatementCost | None = None
+        self._begun_at_cpu_s = 0.0
         self._heavy_at_cpu_s: float | None = None
         """The CPU time of the thread at which the request needs a permit. None until its first check."""
         self._waited_s = 0.0
+        self._ends_at_s = inf
+
+    def limit_time(self, left_ms: int) -> None:
+        """Note when the client of the running request gives up. Only our own client tells that."""
+        self._ends_at_s = time.monotonic() + left_ms / 1000
 
     def end_request(self) -> None:
         """Free all that the request holds."""
@@ -102,6 +116,7 @@ class Ticket:
             self._share = None
         self.free_permit()
         self._waited_s = 0.0
+        self._ends_at_s = inf
 
     # -- memory
 
@@ -148,6 +163,22 @@ class Ticket:
 
     # -- CPU time
 
+    @contextmanager
+    def measuring(self, cost: StatementCost) -> Iterator[None]:
+        """Surrounds a statement, whose `cost` decides its turn, and is updated. A failed run only tells a minimum."""
+        self._cost = cost
+        self._begun_at_cpu_s = time.thread_time()
+        try:
+            yield
+            cost.cpu_s = time.thread_time() - self._begun_at_cpu_s
+        finally:
+            self._note_cost()
+            self._cost = None
+
+    def _note_cost(self) -> None:
+        if self._cost is not None:
+            self._cost.cpu_s = max(self._cost.cpu_s, time.thread_time() - self._begun_at_cpu_s)
+
     def needs_permit(self) -> bool:
         """True if the request has become heavy since the first call of this method, and has not queued yet."""
         if self._heavy_at_cpu_s == inf:
@@ -183,24 +214,29 @@ class Ticket:
                 self._refuse_if_client_left()
             return time.monotonic() >= ends_at_s
 
-        permit = permits.take(user or "", gives_up)
+        permit = permits.take(user or "", gives_up, self._cost, min(self._ends_at_s, begun_at_s + timeout_ms / 1000))
         self._waited_s += time.monotonic() - begun_at_s
         if permit is not None:
             self._held_permit = permits, permit
             self._long_at_s = time.monotonic() + LONG_S
+            self._long_at_cpu_s = time.thread_time() + LONG_CPU_S
         elif not has_begun:
             raise self._admission.refusal(f"other heavy statements filled query_running_max_count {self._waited_text}")
         self._heavy_at_cpu_s = inf
 
     def move_if_long(self) -> None:
         """Leave the permit to others, if the request has had it for long and a permit for long statements is free."""
-        if self._held_permit is None or time.monotonic() < self._long_at_s:
+        if self._held_permit is None:
+            return
+        self._note_cost()
+        if time.monotonic() < self._long_at_s and time.thread_time() < self._long_at_cpu_s:
             return
         permits, permit = self._held_permit
         long_permits = self._admission.long_permits
         if long_permit := long_permits.try_take(permit.user):
             permits.free(permit)
             self._held_permit = long_permits, long_permit
+        self._long_at_cpu_s = inf
         self._long_at_s = inf if long_permit else time.monotonic() + POLL_S
 
     def free_permit(self) -> None:

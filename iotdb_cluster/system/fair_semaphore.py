@@ -1,9 +1,13 @@
 """A semaphore that decides which queries run and which wait, and that treats their users fairly."""
 
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from math import inf
+
+from iotdb_cluster.system.statement_cost import StatementCost
 
 POLL_S = 0.25
 """A waiting query checks this often whether it should give up. Each check interrupts the queries that compute."""
@@ -14,6 +18,9 @@ class Permit:
     """The right of one query to run."""
 
     user: str
+    cost: StatementCost = field(default_factory=StatementCost)
+    ends_at_s: float = inf
+    """When its client gives up, on the monotonic clock."""
     granted: threading.Event = field(default_factory=threading.Event)
 
 
@@ -22,6 +29,8 @@ class FairSemaphore:
 
     No user gets all permits, unless there is only one. A free permit goes to the waiting user who has the fewest.
     So busy users cannot keep a further one waiting for long.
+
+    A user runs one costly statement at a time. Those that would run out of time wait behind those that would not.
     """
 
     def __init__(self, count: int) -> None:
@@ -41,15 +50,17 @@ class FairSemaphore:
 
     def try_take(self, user: str) -> Permit | None:
         """A permit if there is one at once."""
-        permit = self._enqueue(user)
+        permit = self._enqueue(Permit(user))
         if permit.granted.is_set():
             return permit
         self.free(permit)
         return None
 
-    def take(self, user: str, gives_up: Callable[[], bool]) -> Permit | None:
+    def take(
+        self, user: str, gives_up: Callable[[], bool], cost: StatementCost | None = None, ends_at_s: float = inf
+    ) -> Permit | None:
         """Wait for a permit. None as soon as `gives_up` is true. That function may also raise."""
-        permit = self._enqueue(user)
+        permit = self._enqueue(Permit(user, cost or StatementCost(), ends_at_s))
         try:
             while not gives_up():
                 if permit.granted.is_set():
@@ -69,8 +80,7 @@ class FairSemaphore:
                 self._waiting.remove(permit)
             self._grant()
 
-    def _enqueue(self, user: str) -> Permit:
-        permit = Permit(user)
+    def _enqueue(self, permit: Permit) -> Permit:
         with self._guard:
             self._waiting.append(permit)
             self._grant()
@@ -78,11 +88,21 @@ class FairSemaphore:
 
     def _grant(self) -> None:
         """Only the threads that get a permit wake up, because hundreds may wait."""
-        while self._waiting and len(self._taken) < self._count:
-            held = Counter(permit.user for permit in self._taken)
-            first = min(self._waiting, key=lambda permit: held[permit.user])
-            if held[first.user] >= self._share:
-                return
+        while self._waiting and len(self._taken) < self._count and (first := self._next_in_turn()):
             self._waiting.remove(first)
             self._taken.add(first)
             first.granted.set()
+
+    def _next_in_turn(self) -> Permit | None:
+        """Among equals, it is the one that has waited longest."""
+        held = Counter(permit.user for permit in self._taken)
+        with_costly = {permit.user for permit in self._taken if permit.cost.is_costly}
+        now_s = time.monotonic()
+
+        def may_run(permit: Permit) -> bool:
+            return held[permit.user] < self._share and not (permit.cost.is_costly and permit.user in with_costly)
+
+        def rank(permit: Permit) -> tuple[int, float]:
+            return held[permit.user], permit.cost.lacking_s(permit.ends_at_s - now_s)
+
+        return min(filter(may_run, self._waiting), key=rank, default=None)

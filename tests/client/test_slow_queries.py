@@ -83,7 +83,7 @@ def test_a_query_that_the_node_ends_for_its_time_limit_is_not_sent_again():
 def test_the_time_limit_is_recognised_by_its_kind_whatever_the_words_are(monkeypatch):
     asked, mirrored = [], ClientPort.table
 
-    def query(request, connection):
+    def query(request, left_ms, connection):
         asked.append(request.statement)
         return _no_query(QueryTooLong("in other words"))
 

@@ -60,7 +60,7 @@ class SqlCalls:
     def _ask(self, login: Login, request: Any, timeout_ms: int, *, is_query: bool) -> Any:
         if is_query and login.address not in self._only_mirrored:
             try:
-                return login.client.call("query", (request,), timeout_ms)
+                return login.client.call("query", (request, timeout_ms), timeout_ms)
             except RemoteError as error:
                 if error.type != ApplicationError.UNKNOWN_METHOD:
                     raise

@@ -145,6 +145,7 @@ OPTIONAL_ARGUMENTS = {
     "offerStore": {"header", "committed"},
     "pipeStep": {"readsNotes"},
     "pullMove": {"header", "digest"},
+    "query": {"leftMs"},
     "readFile": {"header"},
     "readIndex": {"header"},
     "requestCommitIndex": {"header"},

@@ -1,6 +1,7 @@
 """A node with too much work lets heavy statements wait, or refuses them without effect. Other requests go on."""
 
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import count
@@ -13,7 +14,7 @@ from iotdb_cluster.errors import NoLeader, OutcomeUnknown, Overloaded, RemoteErr
 from iotdb_cluster.server.query import context
 from iotdb_cluster.server.requests.into import select_into
 from iotdb_cluster.server.requests.statements import heavy_statements
-from iotdb_cluster.system import admission
+from iotdb_cluster.system import admission, statement_cost
 from iotdb_cluster.system.fair_semaphore import FairSemaphore
 from iotdb_cluster.system.frame_budget import Share
 from tests.nodes.current_client import DOUBLE, IDL, V1, current_session
@@ -98,8 +99,31 @@ def test_a_query_becomes_heavy_by_its_cpu_time(node):
         assert TRY_AGAIN == client.run(ENDLESS).status.code
 
 
-def test_a_long_query_leaves_its_permit_to_others_while_there_is_one_for_long_ones(node, root, all_heavy, monkeypatch):
-    monkeypatch.setattr(admission, "LONG_S", 0.0)
+def test_a_user_runs_one_costly_query_at_a_time_and_cheap_ones_beside_it(node, root, all_heavy, monkeypatch):
+    """The two differ only in a time, so the cost of the first one holds for the second one, too."""
+    permits = FairSemaphore(3)
+    monkeypatch.setattr(node.admission, "client_permits", permits)
+    monkeypatch.setattr(statement_cost, "COSTLY_CPU_S", 0.05)
+    with current_session(node) as first, current_session(node, configuration=IMPATIENT) as second:
+        send(first, ENDLESS)
+        wait_for(lambda: any(permit.cost.is_costly for permit in permits._taken), "the first query has become costly")
+        assert TRY_AGAIN == second.run(ENDLESS.replace(str(10**18), str(10**17))).status.code
+        assert ROWS == len(list(root.query(SELECT)))
+    wait_for(lambda: not permits._taken, "the first query has ended")
+
+
+def test_our_client_tells_how_long_it_waits(node, all_heavy):
+    with ThreadPoolExecutor(1) as pool, session_at(node, timeout_ms=30_000) as session, occupied(node):
+        pool.submit(session.query, SELECT)
+        (permit,) = wait_for(lambda: list(node.admission.client_permits._waiting), "the query waits")
+        assert permit.ends_at_s <= time.monotonic() + 30
+
+
+@pytest.mark.parametrize("limit", ["LONG_S", "LONG_CPU_S"])
+def test_a_long_query_leaves_its_permit_to_others_while_there_is_one_for_long_ones(
+    node, root, all_heavy, limit, monkeypatch
+):
+    monkeypatch.setattr(admission, limit, 0.0)
     usual, long = node.admission.client_permits, node.admission.long_permits
     with current_session(node) as first, current_session(node) as second:
         send(first, ENDLESS)
@@ -187,9 +211,9 @@ def test_an_into_that_has_begun_asks_overloaded_members_again(trio, halls, all_h
         due_refusals[:] = ["one member", "the other member"]
         return await write(*arguments)
 
-    def take_unless_overloaded(permits, user, gives_up):
+    def take_unless_overloaded(permits, user, *arguments):
         if user or not due_refusals:
-            return take(permits, user, gives_up)
+            return take(permits, user, *arguments)
         refusals.append(due_refusals.pop())
         return None
 

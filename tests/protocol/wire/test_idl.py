@@ -162,7 +162,8 @@ def test_a_header_is_the_only_argument_that_may_be_absent() -> None:
         for field in method.args.fields
         if not field.required
     }
-    assert {"header", "bucket", "groupLimit", "code", "digest", "committed", "condition", "readsNotes"} == optional
+    later = {"bucket", "groupLimit", "code", "digest", "committed", "condition", "readsNotes", "leftMs"}
+    assert {"header", *later} == optional
 
 
 def test_values_are_given_to_a_struct_in_the_order_of_its_ids() -> None:

@@ -1,11 +1,12 @@
 """Makes heavy statements take turns (docs/internals/overload.md, "Heavy statements")."""
 
-import time
+import re
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.statement_cost import StatementCost
 from iotdb_cluster.types.bounded_cache import BoundedCache
 
 LIGHT_VALUES_MAX_COUNT = 2_000
@@ -16,6 +17,9 @@ VALUES_PER_STATEMENT = 10
 REMEMBERED_CPU_S = 0.1
 """A query that has used so much is heavy from the start the next time."""
 REMEMBERED_MAX_COUNT = 1_000
+
+_TIMESTAMP = re.compile(r"\d{10,}|\d{4}-\d\d-\d\d[T ][\d:.]+")
+"""Dashboards repeat their queries with other times, which mostly cost the same."""
 
 
 def value_count_of(text: str) -> int:
@@ -28,7 +32,7 @@ class HeavyStatements:
 
     def __init__(self, admission: Admission) -> None:
         self._admission = admission
-        self._was_heavy: BoundedCache[int, bool] = BoundedCache(REMEMBERED_MAX_COUNT)
+        self._costs: BoundedCache[int, StatementCost] = BoundedCache(REMEMBERED_MAX_COUNT)
 
     def before_parsing(self, texts: Sequence[str], user: str) -> None:
         """Wait for a permit if these statements take long to parse."""
@@ -44,13 +48,9 @@ class HeavyStatements:
     @contextmanager
     def first_call(self, context: QueryContext, text: str, user: str) -> Iterator[None]:
         """Surrounds the start of a query. From then on, the query waits for a permit whenever it is heavy."""
-        key = hash((user, text))
-        was_heavy = self._was_heavy.get(key, False)
-        context.take_turns(self._admission, user, is_heavy=was_heavy)
-        begun_at_cpu_s = time.thread_time()
-        try:
+        key = hash((user, _TIMESTAMP.sub("", text)))
+        cost = self._costs.get(key) or self._costs.put(key, StatementCost())
+        ticket = self._admission.ticket
+        with nullcontext() if ticket is None else ticket.measuring(cost):
+            context.take_turns(self._admission, user, is_heavy=cost.cpu_s > REMEMBERED_CPU_S)
             yield
-        finally:
-            is_heavy = time.thread_time() - begun_at_cpu_s >= REMEMBERED_CPU_S
-            if is_heavy != was_heavy:
-                self._was_heavy.put(key, is_heavy)

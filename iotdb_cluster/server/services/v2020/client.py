@@ -302,8 +302,12 @@ class ClientService(ClientCalls[structs.TSStatus]):
     ) -> structs.TSExecuteStatementResp:
         return first_reply(*await self._query(self._parsed_query(request, session), request, session))
 
-    async def query(self, request: structs.TSExecuteStatementReq, session: Session) -> structs.QueryAnswer:
+    async def query(
+        self, request: structs.TSExecuteStatementReq, left_ms: int | None, session: Session
+    ) -> structs.QueryAnswer:
         """Extension: as `executeQueryStatement`, but the query ends if the first page has all of its rows."""
+        if left_ms is not None and (ticket := self._node.context.admission.ticket):
+            ticket.limit_time(left_ms)
         query_id, answer, pages = await self._query(self._parsed_query(request, session), request, session)
         has_logical_types = any(column.logical_type for column in answer.columns)
         return structs.QueryAnswer(
