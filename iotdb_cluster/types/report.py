@@ -344,6 +344,8 @@ class Report:
     disk: DiskReport = DiskReport()
     ballast_bytes: int = 0
     """The part of `disk_free_bytes` that a file keeps for this node, so that `df` shows it as used."""
+    is_disk_overstated: bool = False
+    """True if the file system grants less space than `df` shows, as under a quota."""
     waiting_space: tuple[WaitingSpace, ...] = ()
     """While the disk is low, the space that deleted points still take."""
     avoids_leading: bool = False

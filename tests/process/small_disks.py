@@ -1,28 +1,59 @@
-"""Gives each node of a cluster an ext4 file system of 256 MB. Mounting it needs root."""
+"""Gives each node of a cluster a file system with 256 MB of room. Mounting it needs root."""
 
-import errno
 import os
+import shutil
 import subprocess
 from contextlib import ExitStack, contextmanager
 
-import pytest
-
 from iotdb_cluster.cli.local.running_clusters import note_cluster
+from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.types.sizes import MIB
 
 OTHER_FILE = "other"
 """The file of the program that fills a disk."""
 
+MAKE_COMMANDS = {
+    "ext4": ("256M", "mkfs.ext4 -q -m 0 -b 4096"),
+    # These two need a part of the image for themselves.
+    "xfs": ("340M", "mkfs.xfs -q"),
+    "btrfs": ("360M", "mkfs.btrfs -q"),
+    "quota": ("2G", "mkfs.btrfs -q"),
+}
+"""The size of the image, and its format. With `quota`, `df` shows much more room than the files may take."""
+
+
+def run(*words):
+    subprocess.run(words, check=True, stdout=subprocess.DEVNULL)
+
 
 @contextmanager
-def running_on_small_disks(cluster):
+def small_disk(directory, image, kind):
+    """Mount a file system at a directory, which keeps its files."""
+    size, make = MAKE_COMMANDS[kind]
+    run("truncate", "-s", size, image)
+    run(*make.split(), image)
+    files = directory.rename(image.with_suffix(".files"))
+    directory.mkdir()
+    run("mount", "-o", "loop", image, directory)
+    try:
+        if kind == "quota":
+            run("btrfs", "quota", "enable", directory)
+            set_quota(directory, 256)
+        shutil.copytree(files, directory, dirs_exist_ok=True)
+        yield
+    finally:
+        run("umount", "--lazy", directory)
+
+
+def set_quota(directory, size_mb):
+    run("btrfs", "qgroup", "limit", f"{size_mb}M", directory)
+
+
+@contextmanager
+def running_on_small_disks(cluster, kind="ext4"):
     with ExitStack() as stack:
         for node in cluster.nodes:
-            image = cluster.directory.parent / f"{node.name}.img"
-            make = ["mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-d", node.directory, image, "256M"]
-            subprocess.run(make, check=True)
-            subprocess.run(["mount", "-o", "loop", image, node.directory], check=True)
-            stack.callback(subprocess.run, ["umount", "--lazy", node.directory], check=True)
+            stack.enter_context(small_disk(node.directory, cluster.directory.parent / f"{node.name}.img", kind))
         stack.callback(cluster.stop)
         cluster.start_on_free_ports()
         note_cluster(cluster.directory)
@@ -30,10 +61,13 @@ def running_on_small_disks(cluster):
 
 
 def fill(directory):
-    """Take all free space, also what ext4 gives back only when it has placed the earlier writes."""
+    """Take all free space, also what the file system gives back only when it has placed the earlier writes."""
     with open(directory / OTHER_FILE, "ab", buffering=0) as file:
         for size in (MIB, 4096, 4096):
-            with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
+            try:
                 while True:
                     file.write(bytes(size))
+            except OSError as error:
+                if error.errno not in NO_SPACE:
+                    raise
             os.fsync(file.fileno())

@@ -1,6 +1,5 @@
-"""Nodes on small ext4 file systems, which another program fills to the last byte. Mounting them needs root."""
+"""Nodes on small file systems, which another program fills to the last byte. Mounting them needs root."""
 
-import shutil
 import subprocess
 import time
 
@@ -11,11 +10,11 @@ import pytest
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import RequestError
+from iotdb_cluster.errors import DiskNearlyFull, RequestError
 from iotdb_cluster.types.sizes import MIB
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
-from tests.process.small_disks import fill, running_on_small_disks
+from tests.process.small_disks import fill, running_on_small_disks, set_quota
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -26,14 +25,22 @@ ROWS_A_DAY = 10_000
 DEVICES = ("a", "b")
 
 
-@pytest.fixture(params=[1, 3], ids=["one node", "three nodes"])
-def plant(request, tmp_path):
-    """A cluster with 96 MB of random values in files of 8 MB, and the first timestamp."""
+def new_cluster(tmp_path, node_count):
     settings = {"disk_reserve_mb": RESERVE_MB, "segment_max_mb": 4, "log_keep_mb": 2, "memtable_limit_mb": 16}
     # The node keeps the files of a backup for so long after their last read.
     settings["snapshot_timeout_ms"] = 15_000
-    cluster = LocalCluster.open(tmp_path / "cluster", node_count=request.param, settings=settings, with_gateways=True)
-    with running_on_small_disks(cluster):
+    return LocalCluster.open(tmp_path / "cluster", node_count=node_count, settings=settings, with_gateways=True)
+
+
+@pytest.fixture(
+    params=[("ext4", 1), ("ext4", 3), ("xfs", 1), ("btrfs", 1), ("quota", 1), ("quota", 3)],
+    ids=lambda param: "{}-{}".format(*param),
+)
+def plant(request, tmp_path):
+    """A cluster with 96 MB of random values in files of 8 MB, and the first timestamp."""
+    kind, node_count = request.param
+    cluster = new_cluster(tmp_path, node_count)
+    with running_on_small_disks(cluster, kind):
         yield cluster, load(cluster)
 
 
@@ -94,7 +101,6 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
     for node in cluster.nodes:
         cluster.kill(node)
         fill(node.directory)
-        assert 0 == shutil.disk_usage(node.directory).free
     cluster.start()
     cluster.wait_until_ready()
 
@@ -117,3 +123,40 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
         wait_for(lambda: takes_writes(session), "writes resume")
         assert days_left * ROWS_A_DAY == rows_of(session)
     assert all(node.is_running for node in cluster.nodes)
+
+
+def write_until_refused(session, first_day):
+    """Write 1.6 MB for each day. Return the first day that was refused."""
+    random = np.random.default_rng(first_day)
+    for day in range(first_day, first_day + 300):
+        times = day * DAY_MS + np.arange(2 * ROWS_A_DAY)
+        values = {f"s{number}": random.random(len(times)) for number in range(10)}
+        try:
+            session.insert_table(pa.table({"time": times, **values}), prefix="root.plant.press")
+        except DiskNearlyFull:
+            return day
+    pytest.fail("the quota has not stopped the writes")
+
+
+def test_a_node_that_fills_its_quota_refuses_writes_until_it_has_room(run_command, tmp_path):
+    cluster = new_cluster(tmp_path, 1)
+    with running_on_small_disks(cluster, "quota"), session_of(cluster) as session:
+        (node,) = cluster.nodes
+        set_quota(node.directory, 100)
+        days = write_until_refused(session, 0)
+        assert node.is_running
+        wait_for(lambda: report_of(node).is_disk_overstated, "the node reports its quota")
+        assert "look for a quota" in run_command("status", "--meta", address(node)).stdout
+
+        set_quota(node.directory, 200)
+        wait_for(lambda: takes_writes(session), "writes resume under the larger quota")
+        days = write_until_refused(session, days)
+
+        cluster.kill(node)
+        cluster.start()
+        cluster.wait_until_ready()
+        assert days * 2 * ROWS_A_DAY == rows_of(session)
+        session.execute(f"DELETE FROM root.plant.** WHERE time < {days // 2 * DAY_MS}")
+        wait_for(lambda: takes_writes(session), "writes resume after the deletion", 60)
+        assert (days - days // 2) * 2 * ROWS_A_DAY == rows_of(session)
+        assert node.is_running

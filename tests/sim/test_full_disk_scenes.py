@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.room import STANDSTILL_MS
+from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.types.disk import Wait
 from iotdb_cluster.types.sizes import MIB
 from tests.sim.cluster.spread_scene import SpreadScene
@@ -154,3 +156,45 @@ def test_new_series_do_not_let_a_flush_fill_the_disk(monkeypatch, free_share):
 
     scene.leave_free(node, 8 * MIB)
     scene.until(lambda: member.store.covered.index >= created)
+
+
+def test_a_compaction_stops_when_its_room_turns_out_to_be_missing(monkeypatch):
+    """Under a quota, the node learns that only when a write is refused. Going on would use up the ballast."""
+    scene = FullScene(nodes=1).begin()
+    (node,) = scene.nodes
+    run, manifests = CompactionJob.run, []
+
+    def run_on_a_full_disk(job):
+        scene.leave_free(node, 4 * MIB)
+        run(job)
+        manifests.append(job._task.manifest)
+
+    monkeypatch.setattr(CompactionJob, "run", run_on_a_full_disk)
+    for _ in range(20):
+        if not manifests:
+            scene.fill()
+            scene.sql("FLUSH")
+            scene.run_ms(3_000)
+    assert [None] == manifests
+
+
+def test_the_copy_of_a_snapshot_stops_when_its_room_turns_out_to_be_missing(monkeypatch):
+    scene = FullScene(log_keep_entries=2).begin()
+    behind, _ = scene.followers()
+    behind.crash(power_loss=False)
+    for _ in range(30):
+        scene.fill()
+    make_room = snapshots.make_room
+
+    def make_room_and_lose_it(context, *arguments):
+        behind.disk.capacity_bytes = 1 << 40
+        limit = make_room(context, *arguments)
+        behind.disk.capacity_bytes = behind.disk.used_bytes + 4 * MIB
+        return limit
+
+    with monkeypatch.context() as patch:
+        patch.setattr(snapshots, "make_room", make_room_and_lose_it)
+        behind.start()
+        scene.until(lambda: any(copy.lacks_room for copy in behind.node.report().snapshots.values()))
+    behind.disk.capacity_bytes = 1 << 40
+    scene.settle()

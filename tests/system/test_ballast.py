@@ -58,6 +58,89 @@ def test_a_sparse_copy_does_not_count_as_free_space(tmp_path):
 
 
 def test_it_never_takes_the_last_free_space(ballast, monkeypatch):
-    monkeypatch.setattr(ballast, "free_beside", lambda: SLACK_BYTES)
+    monkeypatch.setattr(ballast.beside, "reported_bytes", lambda: SLACK_BYTES)
     assert ballast.grow_to(64 * MIB)
     assert 4 * MIB == ballast.size()
+
+
+@pytest.fixture
+def quota(monkeypatch):
+    """Lets no file grow beyond `quota["bytes"]` by allocation, while `statvfs` reports the whole disk."""
+    limit = {"bytes": 0}
+    allocate = os.posix_fallocate
+
+    def limited(descriptor, offset, count):
+        if offset + count > limit["bytes"]:
+            raise OSError(errno.EDQUOT, "refused")
+        allocate(descriptor, offset, count)
+
+    monkeypatch.setattr(os, "posix_fallocate", limited)
+    return limit
+
+
+def test_after_a_refusal_only_the_ballast_counts_as_free(ballast):
+    assert ballast.free_bytes() > 100 * MIB
+    ballast.with_room(failing(errno.EDQUOT), MIB)
+    assert ballast.beside.is_overstated
+    assert 3 * MIB == ballast.free_bytes()
+
+
+def test_a_refusal_that_statvfs_has_foretold_leaves_it_trusted(ballast, monkeypatch):
+    monkeypatch.setattr(ballast.beside, "reported_bytes", lambda: 0)
+    ballast.with_room(failing(errno.ENOSPC))
+    assert not ballast.beside.is_overstated
+
+
+def test_a_probe_finds_the_room_under_a_quota_and_then_its_end(ballast, quota, tmp_path):
+    quota["bytes"] = 11 * MIB
+    ballast.probe(32 * MIB)
+    assert 11 * MIB == ballast.beside.free_bytes()
+    assert [BALLAST_FILE] == os.listdir(tmp_path)
+
+    quota["bytes"] = 32 * MIB
+    ballast.probe(32 * MIB)
+    assert not ballast.beside.is_overstated
+
+
+def test_a_write_that_our_own_probe_has_displaced_takes_no_ballast(ballast):
+    write = failing(errno.EDQUOT)
+    probes = [MIB]
+
+    def write_beside_a_probe():
+        if probes:
+            ballast.probe(probes.pop())
+        return write()
+
+    assert "written" == ballast.with_room(write_beside_a_probe)
+    assert (4 * MIB, False) == (ballast.size(), ballast.beside.is_overstated)
+
+
+def test_without_granted_space_a_write_gets_its_room_before_its_sync_can_fail(ballast, quota):
+    ballast.probe(32 * MIB)
+    assert 2 * MIB == ballast.with_room(ballast.size, MIB)
+
+
+def test_a_ballast_that_cannot_grow_has_met_the_quota_and_leaves_some_room(ballast, quota):
+    quota["bytes"] = 6 * MIB
+    assert ballast.grow_to(64 * MIB)
+    assert (5 * MIB, 6 * MIB) == (ballast.size(), ballast.free_bytes())
+
+
+def test_a_ballast_that_cannot_be_shortened_is_deleted_and_allocated_again(ballast, monkeypatch):
+    def refuse(*_, **__):
+        raise OSError(errno.EDQUOT, "refused")
+
+    monkeypatch.setattr(os, "fsync", refuse)
+    assert ballast.give_up(MIB)
+    assert 3 * MIB == ballast.size()
+
+
+def test_a_file_system_that_cannot_allocate_gets_no_ballast_and_is_trusted_again(ballast, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.EOPNOTSUPP, "not supported")
+
+    monkeypatch.setattr(os, "posix_fallocate", refuse)
+    assert not ballast.grow_to(64 * MIB)
+    ballast.with_room(failing(errno.ENOSPC))
+    ballast.probe(32 * MIB)
+    assert not ballast.beside.is_overstated

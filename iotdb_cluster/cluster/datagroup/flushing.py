@@ -144,7 +144,7 @@ class Flusher:
                 self._compact()
         elif self._may_compact and store.has_splits and member.moves.has_fence:
             # The move waits for these files, so they cannot wait for its end.
-            split = store.begin_compaction(self._check_room(), only_splits=True)
+            split = store.begin_compaction(self._check_room(), member.room.has_no_spare_now, only_splits=True)
             self._may_compact = split is not None
             if split is not None:
                 self.run(split, lambda: self._finish(split))
@@ -217,7 +217,7 @@ class Flusher:
         may_fold = self._may_fold and now_ms >= due_ms
         if not (self._may_compact or may_fold):
             return
-        job = member.store.begin_compaction(self._check_room(), self._is_fence_up, may_fold=may_fold)
+        job = member.store.begin_compaction(self._check_room(), self._must_stop_compaction, may_fold=may_fold)
         if job is None:
             self._may_compact = False
             if may_fold:
@@ -230,6 +230,10 @@ class Flusher:
             self._finish(job)
 
         self.run(job, finish)
+
+    def _must_stop_compaction(self) -> bool:
+        """For any thread."""
+        return self._is_fence_up() or self._member.room.has_no_spare_now()
 
     def request(self) -> None:
         """Flush after this turn, even if no limit is reached."""

@@ -178,6 +178,10 @@ class DiskRoom:
         """The bytes that may be written until half of the reserve is left; negative if there is less."""
         return self.free_bytes() - self._reserve_bytes // 2
 
+    def has_no_spare_now(self) -> bool:
+        """True if a running job must stop. Other writes may have taken its room, or a quota may have refused it."""
+        return self.measure() < self._reserve_bytes // 2
+
     def report_to(self, leader: NodeId | None, now_ms: int) -> None:
         """Report to the leader from time to time while less than the reserve is free."""
         if leader is None or leader == self._context.me.identifier:

@@ -20,7 +20,14 @@ from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import Offer, OfferedFiles
-from iotdb_cluster.cluster.transfer.pull import PART_SUFFIX, PULL_BYTES, RateLimit, discard_if_damaged, pull_file
+from iotdb_cluster.cluster.transfer.pull import (
+    PART_SUFFIX,
+    PULL_BYTES,
+    RateLimit,
+    SpaceLimit,
+    discard_if_damaged,
+    pull_file,
+)
 from iotdb_cluster.errors import (
     Busy,
     DiskNearlyFull,
@@ -311,7 +318,7 @@ class SnapshotReceiver:
         return await pull_snapshot(self._context, member.group, image, manifest, directory, granted_bytes, on_progress)
 
 
-def make_room(context: Context, manifest: Manifest, directory: str, granted_bytes: int = 0) -> None:
+def make_room(context: Context, manifest: Manifest, directory: str, granted_bytes: int = 0) -> SpaceLimit:
     """Remove pulled files that a snapshot does not need. Raise `DiskNearlyFull` unless all others fit, too.
 
     Half of the reserve must stay free, unless the files fit into `granted_bytes`.
@@ -325,13 +332,15 @@ def make_room(context: Context, manifest: Manifest, directory: str, granted_byte
         else:
             disk.remove(f"{directory}/{name}")
     needed = sum(file.size for file in manifest.files) - here
-    free = disk.free_bytes() - context.settings.disk_reserve_mb * MIB // 2
+    free_bytes = disk.free_bytes()
+    free = free_bytes - context.settings.disk_reserve_mb * MIB // 2
     if granted_bytes:
         free = max(free, granted_bytes)
     if needed > free:
         raise DiskNearlyFull(
             f"a snapshot needs {needed // MIB} MB more, but only {max(0, free) // MIB} MB may be used: make room"
         )
+    return SpaceLimit(disk, free_bytes - free)
 
 
 async def pull_snapshot(
@@ -344,7 +353,7 @@ async def pull_snapshot(
     on_progress: Callable[[int], None] = lambda copied_bytes: None,
 ) -> Mapping[str, str]:
     """Pull the files that are not in `directory` yet. Return the path of each by database and name."""
-    make_room(context, manifest, directory, granted_bytes)
+    space_limit = make_room(context, manifest, directory, granted_bytes)
     expected = {file.directory_path: file for file in manifest.files}
     paths = {name: f"{directory}/{staged_name(file)}" for name, file in expected.items()}
     if len(set(paths.values())) < len(paths):
@@ -363,7 +372,8 @@ async def pull_snapshot(
         if directory_path not in expected:
             raise MalformedInput(f"a data snapshot offers {remote.path}, which its manifest does not name")
         staged[directory_path] = path = paths[directory_path]
-        await pull_file(context.disk, expected[directory_path], path, limit.applied_to(partial(read, remote)))
+        limited = space_limit.applied_to(limit.applied_to(partial(read, remote)))
+        await pull_file(context.disk, expected[directory_path], path, limited)
         copied_bytes += expected[directory_path].size
         on_progress(copied_bytes)
     return staged

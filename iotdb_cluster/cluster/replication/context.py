@@ -36,7 +36,7 @@ class Submit(Protocol):
 class Context:
     """Dependencies of a member, so that the simulator can replace them.
 
-    Only `me`, `is_closing` and `slow_nodes` change. A node may take another identifier until others rely on it.
+    Only `me` and the last three fields change. A node may take another identifier until others rely on it.
     """
 
     me: Node
@@ -57,6 +57,8 @@ class Context:
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()
     """The nodes that reads avoid: those that have found their disks slow, and this one for a while after a stall."""
+    is_disk_overstated: bool = False
+    """True while the file system grants less space than it reports as free, as under a quota."""
 
     @property
     def is_disk_hanging(self) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, RequestError
+from iotdb_cluster.errors import Corruption, DiskNearlyFull, FileDamaged, MalformedInput, RequestError
 from iotdb_cluster.pending import pause
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
@@ -47,6 +47,23 @@ class RateLimit:
             if ends_at_ms > self.clock.now_ms():
                 await pause(Deadline(ends_at_ms))
             return chunk
+
+        return limited
+
+
+@dataclass(frozen=True, slots=True)
+class SpaceLimit:
+    """Ends a pull that seemed to fit, when other writes take its room, or a quota refuses it."""
+
+    disk: Disk
+    least_free_bytes: int
+
+    def applied_to(self, read: Read) -> Read:
+        async def limited(offset: int) -> bytes:
+            free_bytes = self.disk.free_bytes()
+            if free_bytes < self.least_free_bytes:
+                raise DiskNearlyFull(f"a copy has stopped, because only {free_bytes // MIB} MB are free: make room")
+            return await read(offset)
 
         return limited
 

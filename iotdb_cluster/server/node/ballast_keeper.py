@@ -1,10 +1,14 @@
-"""Keeps the ballast as large as the way out of a full disk needs it (docs/internals/storage.md, "A full disk")."""
+"""Keeps the ballast as large as the way out of a full disk needs it (docs/internals/storage.md, "A full disk").
+
+While the file system reports more free space than it grants, the keeper also probes how much it does grant.
+"""
 
 import structlog
 
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
+from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
@@ -13,6 +17,16 @@ CHECK_INTERVAL_MS = 1_000
 
 STEP_BYTES = 8 * MIB
 """The ballast grows in such steps. The first one is for the log and the manifests."""
+
+PROBE_INTERVAL_MS = 3_000
+
+PROBE_SHARE = 20
+"""Probes run for at most one part in so many of the time. They are slow where space is allocated by writing to it."""
+
+
+def probe_bytes(reserve_mb: int) -> int:
+    """A disk that grants so much is neither full nor low."""
+    return low_disk_bytes(reserve_mb * MIB) + STEP_BYTES
 
 
 class BallastKeeper:
@@ -25,11 +39,40 @@ class BallastKeeper:
         self._check_at_ms = 0
         self._may_resize = True
         """False while a change waits or runs, and for good on a file system that cannot keep space."""
+        self._probe_at_ms: int | None = 0
+        """None while a probe waits or runs."""
 
     def after_turn(self, now_ms: int) -> None:
-        if now_ms < self._check_at_ms or not self._may_resize:
+        if now_ms < self._check_at_ms:
             return
         self._check_at_ms = now_ms + CHECK_INTERVAL_MS
+        self._check_free_space(now_ms)
+        if self._may_resize:
+            self._check_size()
+
+    def _check_free_space(self, now_ms: int) -> None:
+        space = self._ballast.beside
+        is_overstated = space.is_overstated
+        if is_overstated and not self._context.is_disk_overstated:
+            log.warning(
+                "disk_space_refused",
+                reported_free_mb=space.reported_bytes() // MIB,
+                effect="the node counts only the space that the file system grants",
+                remedy="look for a quota",
+            )
+        self._context.is_disk_overstated = is_overstated
+        if is_overstated and self._probe_at_ms is not None and now_ms >= self._probe_at_ms:
+            self._probe_at_ms = None
+            self._context.submit(self._probe)
+
+    def _probe(self) -> None:
+        clock = self._context.clock
+        began_at_ms = clock.now_ms()
+        self._ballast.probe(probe_bytes(self._context.settings.disk_reserve_mb))
+        took_ms = clock.now_ms() - began_at_ms
+        self._probe_at_ms = began_at_ms + max(PROBE_INTERVAL_MS, PROBE_SHARE * took_ms)
+
+    def _check_size(self) -> None:
         size = self._ballast.size()
         if size == self._most_bytes:
             return

@@ -26,7 +26,7 @@ from iotdb_cluster.protocol.rpc.frames import TransportLimits
 from iotdb_cluster.protocol.rpc.listener import ThriftServer
 from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.protocol.wire.limits import Limits
-from iotdb_cluster.server.node.ballast_keeper import BallastKeeper
+from iotdb_cluster.server.node.ballast_keeper import BallastKeeper, probe_bytes
 from iotdb_cluster.server.node.certificates import expiry_meter, node_certificates
 from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
 from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
@@ -234,6 +234,7 @@ class NodeProcess:
 
     def run(self, ready: Callable[[], None] | None) -> int:
         """Serve until a signal, a fault or the cluster stops the node. Return the exit status."""
+        self._disk.probe_free_space(probe_bytes(self._settings.disk_reserve_mb))
         self._node.open(joins=self._joins)
         # These objects live as long as the process, so the garbage collector need not look at them again.
         gc.freeze()
@@ -245,7 +246,7 @@ class NodeProcess:
             thread.start()
         log.info("node_serves", node=str(self._node.context.me), client_port=self._settings.local_client_port)
         if ready is not None:
-            ready()
+            self._disk.ballast.with_room(ready)  # It writes the process id.
         notify("READY=1")
         threading.Thread(
             target=send_watchdog_messages,

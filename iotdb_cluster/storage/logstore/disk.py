@@ -23,6 +23,7 @@ PRIVATE_DIRECTORY = "raft"
 """Only the owner may read the log, because it holds password hashes. Everybody may read the data files."""
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
 _GROWING_FILE = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
+_LEAST_PROBE_BYTES = 4 * SLACK_BYTES
 
 
 @contextmanager
@@ -60,10 +61,12 @@ class RealAppendFile:
     Otherwise a second sync could succeed although the first one lost the pages (Rebello et al., USENIX ATC 2020).
     """
 
-    def __init__(self, path: str, descriptor: int, size: int, ballast: Ballast) -> None:
+    def __init__(self, path: str, descriptor: int, witness: int, size: int, ballast: Ballast) -> None:
+        """`witness` is the same file, opened a second time before the first write."""
         self._path = path
         self._ballast = ballast
         self._descriptor = descriptor
+        self._witness = witness
         self._size = size
         self._filled_to = os.fstat(descriptor).st_size
         self._failed = False
@@ -74,12 +77,16 @@ class RealAppendFile:
 
     def _write_at(self, data: Bytes, position: int) -> None:
         write = partial(_write_all, self._descriptor, data, position)
-        if not self._ballast.is_needed_for(len(data)):
-            write()
-            return
-        # A network file system may report the failure of an earlier write with this one. Repeating it would hide that.
-        os.fdatasync(self._descriptor)
-        self._ballast.with_room(write, len(data))
+        self._ballast.with_room(write, len(data), before_repeat=self._check_earlier_writes)
+
+    def _check_earlier_writes(self) -> None:
+        """Raise unless all earlier bytes are durable.
+
+        A network file system may report the failure of an earlier write with a later one. Repeating the later one would
+        hide that, and so would a sync of the same descriptor. But Linux reports such a failure once to each opening of
+        a file, and the witness has not heard of it yet.
+        """
+        os.fdatasync(self._witness)
 
     def write_durably(self, data: Bytes) -> None:
         """Append all of `data` and sync it by one system call.
@@ -123,7 +130,7 @@ class RealAppendFile:
 
     def _cut(self) -> None:
         if os.fstat(self._descriptor).st_size > self._size:
-            os.ftruncate(self._descriptor, self._size)
+            self._ballast.with_room(partial(os.ftruncate, self._descriptor, self._size))
             os.fsync(self._descriptor)
 
     def close(self) -> None:
@@ -131,7 +138,10 @@ class RealAppendFile:
         if self._descriptor >= 0:
             descriptor, self._descriptor = self._descriptor, -1
             with _as_storage_failure("close", self._path):
-                os.close(descriptor)
+                try:
+                    os.close(descriptor)
+                finally:
+                    os.close(self._witness)
 
     def _guarded(self, operation: str, action: Callable[[], None]) -> None:
         if self._failed or self._descriptor < 0:
@@ -168,6 +178,8 @@ class RealDisk:
         self.ballast = Ballast(root)
         self._read_only = read_only
         self._lock: int | None = None
+        self._opened_bytes = 0
+        """The size of all files when the directory was opened."""
         if not read_only:
             try:
                 for level in reversed([root, *root.parents]):
@@ -243,13 +255,17 @@ class RealDisk:
                 if truncate_to is not None:
                     if truncate_to > size:
                         raise OSError(f"has {size} bytes and cannot be cut to {truncate_to}")
-                    os.ftruncate(descriptor, truncate_to)
+                    self.ballast.with_room(partial(os.ftruncate, descriptor, truncate_to))
                     os.fsync(descriptor)
                     size = truncate_to
+                return self._append_file(path, descriptor, size)
             except BaseException:
                 os.close(descriptor)
                 raise
-            return RealAppendFile(path, descriptor, size, self.ballast)
+
+    def _append_file(self, path: str, descriptor: int, size: int) -> RealAppendFile:
+        witness = os.open(self._at(path), os.O_RDONLY | os.O_CLOEXEC)
+        return RealAppendFile(path, descriptor, witness, size, self.ballast)
 
     def reuse(self, old: str, new: str, data: Bytes) -> RealAppendFile:
         """Durably replace the beginning of a file that nobody needs any more by `data`, and give it a new name."""
@@ -260,10 +276,10 @@ class RealDisk:
                 os.fsync(descriptor)
                 if new != old:
                     self.rename(old, new)
+                return self._append_file(new, descriptor, len(data))
             except BaseException:
                 os.close(descriptor)
                 raise
-            return RealAppendFile(new, descriptor, len(data), self.ballast)
 
     def write_durably(self, path: str, data: Bytes) -> None:
         """Replace a file atomically: write a temporary file, sync, rename, sync the directory."""
@@ -294,7 +310,7 @@ class RealDisk:
         full = self._writable("remove", path)
         with _as_storage_failure("remove", path):
             if full.exists() or full.is_symlink():
-                full.unlink()
+                self.ballast.with_room(full.unlink)
                 self._sync_directory(full.parent)
 
     def make_directory(self, path: str) -> None:
@@ -305,13 +321,21 @@ class RealDisk:
         full = self._writable("remove directory", path)
         with _as_storage_failure("remove directory", path):
             if full.exists():
-                shutil.rmtree(full)
+                self.ballast.with_room(partial(shutil.rmtree, full))
                 self._sync_directory(full.parent)
 
     def free_bytes(self) -> int:
         """Bytes that an ordinary user may still write to this file system, and those of the ballast."""
         with _as_storage_failure("free bytes", str(self.root)):
             return self.ballast.free_bytes()
+
+    def probe_free_space(self, most_bytes: int) -> None:
+        """Before a node starts, find out whether there is room to write its files again, up to `most_bytes`.
+
+        The last process may have exited because space was refused. This one must not begin the same work again.
+        """
+        with _as_storage_failure("free bytes", str(self.root)):
+            self.ballast.probe(min(most_bytes, self._opened_bytes + _LEAST_PROBE_BYTES))
 
     def _at(self, path: str) -> Path:
         return self.root / checked_path(path)
@@ -340,9 +364,11 @@ class RealDisk:
             found.append((directory, own(files)))
         for directory, files in reversed(found):
             for path in (os.path.join(directory, name) for name in files):
+                status = os.lstat(path)
                 # Opening a pipe or socket could block for ever.
-                if stat.S_ISREG(os.lstat(path).st_mode):
+                if stat.S_ISREG(status.st_mode):
                     _sync_path(path, os.O_RDONLY)
+                    self._opened_bytes += status.st_size
             self._sync_directory(Path(directory))
 
     @staticmethod
@@ -360,6 +386,6 @@ class RealDisk:
             raise StartRefused(f"the directory {self.root} is in use by process {owner}") from error
         if self.ballast.is_needed_for(0):
             self.ballast.give_up(SLACK_BYTES)
-        os.ftruncate(descriptor, 0)
+        self.ballast.with_room(partial(os.ftruncate, descriptor, 0))
         self.ballast.with_room(lambda: os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0))
         return descriptor

@@ -14,6 +14,7 @@ import pytest
 from iotdb_cluster.errors import MalformedInput, StartRefused, StorageFailure
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.journal import Journal
+from iotdb_cluster.system.ballast import BALLAST_FILE, SLACK_BYTES
 from iotdb_cluster.types.disk import AppendFile, Disk
 from iotdb_cluster.types.identity import GroupId
 from tests.storage.logstore.journal_world import SMALL, entries_from
@@ -194,6 +195,49 @@ def test_a_failed_sync_is_never_tried_again(disk: RealDisk, monkeypatch: pytest.
             action()
     assert 1 == len(calls)
     assert b"x" == disk.read("log")
+
+
+def refuse_one_write(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The disk gets a ballast. Then a quota refuses the next write, although `statvfs` reports much room."""
+    (disk.root / BALLAST_FILE).write_bytes(os.urandom(2 * SLACK_BYTES))
+    write = os.pwrite
+
+    def refusing(*_: object) -> int:
+        monkeypatch.setattr(os, "pwrite", write)
+        raise OSError(errno.EDQUOT, "Disk quota exceeded")
+
+    monkeypatch.setattr(os, "pwrite", refusing)
+
+
+def test_a_refused_write_gets_room_whatever_statvfs_says(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = disk.append("log")
+    file.write(b"one")
+    refuse_one_write(disk, monkeypatch)
+    file.write(b"two")
+    assert b"onetwo" == disk.read("log")
+    assert disk.free_bytes() <= 2 * SLACK_BYTES
+
+
+def test_a_refused_write_is_not_repeated_if_an_earlier_one_was_lost(
+    disk: RealDisk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """On NFS, the refusal may be that of the earlier write. Only another opening of the file still reports it."""
+    writers: set[int] = set()
+    write = os.pwrite
+    monkeypatch.setattr(os, "pwrite", lambda descriptor, *rest: writers.add(descriptor) or write(descriptor, *rest))
+    file = disk.append("log")
+    file.write(b"one")
+    refuse_one_write(disk, monkeypatch)
+
+    def sync(descriptor: int) -> None:
+        if descriptor not in writers:
+            raise OSError(errno.EDQUOT, "Disk quota exceeded")
+
+    monkeypatch.setattr(os, "fdatasync", sync)
+    with pytest.raises(StorageFailure, match="quota"):
+        file.write(b"two")
+    with pytest.raises(StorageFailure, match="failed before"):
+        file.sync()
 
 
 def test_a_write_that_the_system_takes_in_pieces_is_whole(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,7 +14,7 @@ from duckdb.sqltypes import DuckDBPyType
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import MACROS
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.system.ballast import NO_SPACE
+from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.types.posix_zones import duckdb_zone
 
 _MEANINGS = """

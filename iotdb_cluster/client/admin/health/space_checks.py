@@ -31,6 +31,8 @@ def _room(report: Report) -> str:
     ballast = f" ({report.ballast_bytes // MIB} MB of them in its ballast file)" if report.ballast_bytes else ""
     free = f"{report.disk_free_bytes // MIB} MB are free{ballast}"
     sentences = [f"{free}, and disk_reserve_mb is {report.disk_reserve_bytes // MIB}."]
+    if report.is_disk_overstated:
+        sentences.append("df shows more, but the file system refuses that space: look for a quota.")
     sentences += map(_waiting, report.waiting_space)
     # Nobody should delete more while it is unknown what the last deletion has gained.
     is_pending = any(_is_pending(space) for space in report.waiting_space)

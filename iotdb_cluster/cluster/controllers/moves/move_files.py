@@ -11,7 +11,7 @@ from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, Read, pull_file, pulled_bytes
+from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, Read, SpaceLimit, pull_file, pulled_bytes
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
@@ -208,7 +208,8 @@ class MoveCopier:
             progress.note_chunk(file, offset, len(chunk))
             return chunk
 
-        await pull_file(staging.disk, file, staging.path_of(file), counted, give_way)
+        space_limit = SpaceLimit(staging.disk, context.settings.disk_reserve_mb * MIB // 2)
+        await pull_file(staging.disk, file, staging.path_of(file), space_limit.applied_to(counted), give_way)
 
 
 def _check_room(member: DataGroupMember, move: int, needed: int, progress: CopyProgress) -> None:

@@ -12,6 +12,7 @@ from structlog.typing import Processor
 
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.system.journald import LogHandler
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.system.text_log import text_renderers
@@ -79,4 +80,7 @@ def _file_handler(settings: Settings) -> RotatingLog:
         make_directories(path.parent)
         return RotatingLog(path, settings)
     except OSError as error:
+        if error.errno in NO_SPACE:
+            # The node can make room once it runs. Each event tries to create the file again.
+            return RotatingLog(path, settings, delay=True)
         raise StartRefused(f"log_file = {settings.log_file!r}: cannot be written: {error}") from error

@@ -114,6 +114,7 @@ def _process_report(context: Context, introductions: Introductions) -> Report:
         disk_free_bytes=disk.free_bytes(),
         disk_reserve_bytes=settings.disk_reserve_mb * MIB,
         ballast_bytes=disk.size(BALLAST_FILE) if disk.exists(BALLAST_FILE) else 0,
+        is_disk_overstated=context.is_disk_overstated,
         overload_refusals=context.admission.recent_refusal_count,
         samples=(
             *context.metrics.samples(),
