@@ -477,12 +477,10 @@ class StoreState:
     def delete_series(self, path: str, buckets: Buckets | None, *, is_release: bool = False) -> None:
         """A release also deletes whole rows of devices that have no series left. They would hide rows that return."""
         pattern = Pattern.parse(path)
-        targets = list(self.schema.matching(pattern, buckets))
         self.deletes += 1
-        if targets or is_release:
-            with self.lock:
+        with self.lock:
+            if self.schema.remove_series(pattern, buckets) or is_release:
                 self._delete_points(pattern, LEAST_TIME, GREATEST_TIME, buckets)
-                self.schema.remove_series(targets)
                 self.journal.series_removed(path, buckets)
 
     def _delete_points(

@@ -19,6 +19,7 @@ from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.storage.timeseries.read.extent import Extent, extent_of
 from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader, last_in, open_reader
+from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
 from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.storage.timeseries.state import StoreState
@@ -120,6 +121,25 @@ class StoreReads:
         if len(schemas) <= _MATCHED_SERIES_MAX and version is self._state.schema.version:
             self._matched.put(key, (version, tuple(schemas)))
         return schemas
+
+    def has_match(self, pattern: str) -> bool:
+        """True if `series` would find any."""
+        with self._state.lock:
+            return self._state.schema.has_match(Pattern.parse(pattern))
+
+    @property
+    def series_count(self) -> int:
+        return self._state.schema.series_count
+
+    @property
+    def series_bytes(self) -> int:
+        """The estimated memory of the series, without their points."""
+        return self._state.schema.size_bytes
+
+    def crowds(self) -> list[Crowd]:
+        """The paths that have most of `series_bytes`."""
+        with self._state.lock:
+            return crowds(self._state.schema)
 
     def listed(self, database: str, listing: Listing) -> Iterator[Listed]:
         return listed(self._state.schema, self._state.lock, database, listing)

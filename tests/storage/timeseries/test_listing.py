@@ -37,7 +37,7 @@ def tree_after(steps):
     for creates, path in steps:
         device, name = split_series(path)
         if not creates:
-            tree.remove_series(list(tree.matching(Pattern.parse(path))))
+            tree.remove_series(Pattern.parse(path))
             series = [each for each in series if not Pattern.parse(path).matches(each)]
         elif new := tree.missing(DATABASE, device, [Measurement(name, DataType.INT32)]):
             tree.add_series(DATABASE, device, new)
@@ -132,8 +132,8 @@ CHANGES = {
     "a device below": lambda tree, device: tree.add_series(DATABASE, f"{device}.inner", NEW_SERIES),
     "an alias": lambda tree, device: tree.change_properties(f"{device}.s", ((ALIAS, "u"),)),
     "a wider type": lambda tree, device: tree.replace_series(device, Measurement("s", DataType.DOUBLE)),
-    "a deleted series": lambda tree, device: tree.remove_series([(tree.devices[device], ["s"])]),
-    "a deleted device": lambda tree, device: tree.remove_series([(tree.devices[device], ["s", "t"])]),
+    "a deleted series": lambda tree, device: tree.remove_series(Pattern.parse(f"{device}.s")),
+    "a deleted device": lambda tree, device: tree.remove_series(Pattern.parse(device)),
 }
 
 

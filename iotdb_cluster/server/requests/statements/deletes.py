@@ -4,11 +4,11 @@ from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.errors import PathNotFound
 from iotdb_cluster.server.requests.statements.clock import check_now_for_delete
+from iotdb_cluster.server.requests.statements.delete_targets import DeleteTargets
 from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
-from iotdb_cluster.types.patterns import ANY_NODES, Pattern
 
 
 class DeleteStatements:
@@ -17,10 +17,8 @@ class DeleteStatements:
         self._node = update.node
         self._writes = update.writes
         self._rules = update.session.rules
-        self._finder = update.finder
         self._deadline = update.deadline
-        self._series: set[str] = set()
-        """The results of `_targets` that mean one series."""
+        self._targets = DeleteTargets(update)
 
     async def delete_points(self, statement: sql.DeleteData) -> None:
         if statement.uses_now:
@@ -28,37 +26,36 @@ class DeleteStatements:
         if statement.first > statement.last:
             self._update.warn("no time fulfils the condition, so nothing was deleted")
             return
-        by_pattern = {pattern: await self._targets(pattern) for pattern in statement.patterns}
+        by_pattern = {pattern: await self._targets.of(pattern) for pattern in statement.patterns}
         targets = [target for each in by_pattern.values() for target in each]
         if targets:
             first, last = statement.first, statement.last
             self._update.affected += targets
-            await self._writes.delete_points(targets, last, self._deadline, first=first, series=self._series)
+            await self._writes.delete_points(targets, last, self._deadline, first=first, series=self._targets.series)
         elif self._rules.needs_match:
             raise PathNotFound(f"{statement.patterns[0]} matches no time series")
         self._update.warn_of_unmatched(await self._unmatched(by_pattern), "series")
 
     async def delete_up_to(self, patterns: tuple[str, ...], last: int) -> None:
         """Like `delete_points`, but the patterns have the meaning of the 2020 dialect, whatever the session's is."""
-        series = await self._finder.spread_series(patterns)
+        await self._targets.note_spread_series(patterns)
         self._update.affected += patterns
-        await self._writes.delete_points(patterns, last, self._deadline, series=series)
+        await self._writes.delete_points(patterns, last, self._deadline, series=self._targets.series)
 
     async def delete_series(self, patterns: Sequence[str]) -> None:
         """Delete series with their points. If the rules need a match for each pattern, one without deletes nothing."""
-        targets = {pattern: await self._targets(pattern) for pattern in patterns}
+        targets = {pattern: await self._targets.of(pattern) for pattern in patterns}
         distinct = list(dict.fromkeys(target for each in targets.values() for target in each))
         if self._rules.needs_match:
-            found = await self._finder.find(distinct)
             for pattern in patterns:
-                if not any(found[target] for target in targets[pattern]):
+                if not await self._targets.have_match(pattern, targets[pattern]):
                     raise PathNotFound(f"{pattern} matches no time series; nothing was deleted")
         elif not distinct:
             raise PathNotFound(
                 f"Timeseries [{', '.join(patterns)}] does not exist or is represented by device template"
             )
         self._update.affected += distinct
-        await self._writes.delete_series(distinct, self._deadline, self._series)
+        await self._writes.delete_series(distinct, self._deadline, self._targets.series)
         self._update.warn_of_unmatched([pattern for pattern in targets if not targets[pattern]], "series")
 
     async def _unmatched(self, targets: Mapping[str, Sequence[str]]) -> list[str]:
@@ -71,18 +68,3 @@ class DeleteStatements:
                 if pattern in own and await probe.first(Listing(pattern, True, Kind.SERIES, limit=1)) == "":
                     unmatched.append(pattern)
         return unmatched
-
-    async def _targets(self, pattern: str) -> Sequence[str]:
-        """A pattern as patterns for `Writes`, which match all series below them, and have no `**`."""
-        if self._rules.is_strict or (self._rules.matches_below and ANY_NODES not in pattern):
-            self._series.update(await self._finder.spread_series([pattern]))
-            return [pattern]
-        series = [known.path for known in (await self._finder.matching([pattern], self._rules))[pattern]]
-        parsed = Pattern.of_statement(pattern, matches_below=self._rules.matches_below)
-        # One plan with the wider pattern replaces a plan for each series, if it means the same. Plans know no aliases.
-        if series and parsed.wide not in series and all(map(parsed.matches, series)):
-            below = (await self._finder.find([parsed.wide]))[parsed.wide]
-            if {known.path for known in below} == set(series):
-                return [parsed.wide]
-        self._series.update(series)
-        return series

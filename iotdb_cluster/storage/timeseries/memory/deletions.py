@@ -163,10 +163,16 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
                 is_gone &= ~are_excepted(rows.devices, deletion.exceptions)[begin:end].repeat(rows.counts[begin:end])
             if is_gone.any():
                 gone.append((None if measurement == WILDCARD else measurement, low, is_gone))
-    if not gone:
-        return rows
+    return without_cells(rows, gone).with_values() if gone else rows
+
+
+def without_cells(rows: DeviceRows, gone: Sequence[tuple[str | None, int, Mask]]) -> DeviceRows:
+    """Remove values: of a measurement, or of all for None, in the rows that a mask marks from some row on.
+
+    All rows stay, even those without a value.
+    """
     if isinstance(rows.columns, SparseColumns):
-        return replace(rows, columns=rows.columns.without(gone)).with_values()
+        return replace(rows, columns=rows.columns.without(gone))
     columns = dict(rows.columns)
     for key, column in rows.columns.items():
         if own := [(low, is_gone) for name, low, is_gone in gone if name in (None, key[0])]:
@@ -174,7 +180,7 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
             for low, is_gone in own:
                 valid[low : low + len(is_gone)] &= ~is_gone
             columns[key] = Column(column.values, valid)
-    return replace(rows, columns=columns).with_values()
+    return replace(rows, columns=columns)
 
 
 @lru_cache(64)

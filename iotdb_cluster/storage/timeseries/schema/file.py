@@ -15,7 +15,7 @@ The manifest contains the valid length of the file and its CRC-32. The next flus
 
 import json
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter, index, itemgetter
 from typing import Any
@@ -37,6 +37,9 @@ _ENCODER = json.JSONEncoder(separators=(",", ":"))
 
 _SERIES_OF = attrgetter("path", "created", "template")
 """The series of a device, as values that never change."""
+
+_Piece = tuple[int, str, Collection[Measurement]]
+"""Series of a device that were created one after the other, from this position on."""
 
 Change = Sequence[Any]
 """A line of the file."""
@@ -122,17 +125,30 @@ def series_change(database: str, created: int, measurements: Iterable[Measuremen
 
 def runs_of(series: Iterable[tuple[int, str, Measurement]]) -> tuple[SeriesRun, ...]:
     """Join series, each with its position in the order of creation and its device. The runs are in that order."""
-    pieces: list[tuple[int, str, list[Measurement]]] = []
-    for created, device, measurement in sorted(series, key=itemgetter(0)):
-        if not pieces or pieces[-1][1] != device or pieces[-1][0] + len(pieces[-1][2]) != created:
-            pieces.append((created, device, []))
-        pieces[-1][2].append(measurement)
-    runs: list[tuple[int, list[Measurement], list[str]]] = []
-    for created, device, own in pieces:
+    return _runs_of_pieces((created, device, (measurement,)) for created, device, measurement in series)
+
+
+def _runs_of_pieces(pieces: Iterable[_Piece]) -> tuple[SeriesRun, ...]:
+    runs: list[tuple[int, tuple[Measurement, ...], list[str]]] = []
+    for created, device, own in _joined_by_device(sorted(pieces, key=itemgetter(0))):
         if not runs or runs[-1][1] != own or runs[-1][0] + len(own) * len(runs[-1][2]) != created:
             runs.append((created, own, []))
         runs[-1][2].append(device)
-    return tuple([SeriesRun(created, tuple(own), tuple(devices)) for created, own, devices in runs])
+    return tuple([SeriesRun(created, own, tuple(devices)) for created, own, devices in runs])
+
+
+def _joined_by_device(pieces: Iterable[_Piece]) -> Iterator[_Piece]:
+    """Join the sorted pieces of one device that no other series lies between."""
+    first, device = 0, ""
+    joined: list[Measurement] = []
+    for created, path, measurements in pieces:
+        if path != device or first + len(joined) != created:
+            if joined:
+                yield first, device, tuple(joined)
+            first, device, joined = created, path, []
+        joined += measurements
+    if joined:
+        yield first, device, tuple(joined)
 
 
 def apply_change(tree: SchemaTree, change: Any) -> None:
@@ -144,7 +160,7 @@ def apply_change(tree: SchemaTree, change: Any) -> None:
         case ["drop", str(path)]:
             tree.remove_database(path)
         case ["remove", str(pattern), *buckets]:
-            tree.remove_series(list(tree.matching(Pattern.parse(pattern), frozenset(buckets) or None)))
+            tree.remove_series(Pattern.parse(pattern), frozenset(buckets) or None)
         case ["properties", str(path), [*pairs]]:
             tree.change_properties(path, _properties(pairs))
         case ["replace", str(device), [*fields]]:
@@ -297,8 +313,13 @@ def frozen_schema(tree: SchemaTree) -> Iterator[Change]:
 
 
 def _runs_of_devices(devices: Iterable[tuple[str, Sequence[int], Template]]) -> tuple[SeriesRun, ...]:
-    return runs_of(
-        (created, path, measurement)
-        for path, positions, template in devices
-        for created, measurement in zip(positions, template.measurements.values(), strict=False)
-    )
+    return _runs_of_pieces(piece for device in devices for piece in _pieces_of(*device))
+
+
+def _pieces_of(path: str, positions: Sequence[int], template: Template) -> Iterator[_Piece]:
+    """Most devices need only one piece. One for each series would take more memory than the whole schema."""
+    if type(positions) is range and len(positions) == len(template.measurements):
+        yield positions[0], path, template.measurements.values()
+        return
+    for created, measurement in zip(positions, template.measurements.values(), strict=False):
+        yield created, path, (measurement,)

@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
+from iotdb_cluster.storage.timeseries.schema.sizes import branch_bytes, device_bytes, measurement_bytes, template_bytes
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.old_wording import below_series
@@ -73,6 +74,7 @@ class Template:
         measurements: Mapping[str, Measurement],
         parent: "Template | None" = None,
         aliases: Mapping[str, str] | None = None,
+        content_bytes: int | None = None,
     ) -> None:
         self.measurements = measurements
         """In the order of their creation."""
@@ -90,7 +92,11 @@ class Template:
         """The last call of `with_more` and its result. Similar devices are often created one after the other."""
         # Keeps the parents alive, so that the next device with these measurements finds the same templates. A parent
         # has fewer measurements. So a device whose series change again and again does not keep all earlier templates.
-        self._parent = parent
+        self.parent = parent
+        self.content_bytes: int = measurement_bytes(measurements.values()) if content_bytes is None else content_bytes
+        shared_bytes = 0 if parent is None else parent.content_bytes
+        self.size_bytes = template_bytes(len(measurements)) + self.content_bytes - shared_bytes
+        """Its memory, without what its parent has, too."""
 
     @cached_property
     def positions(self) -> Mapping[str, int]:
@@ -109,7 +115,10 @@ class Template:
             together = {**self.measurements, **{each.name: each for each in measurements}}
             are_new = len(together) == len(self.measurements) + len(measurements)
             parent = self if len(self.measurements) < len(together) <= _MOST_SHARED else None
-            found = Template(together, parent, {**self.aliases, **_aliases(measurements)} if are_new else None)
+            aliases = {**self.aliases, **_aliases(measurements)} if are_new else None
+            replaced = [self.measurements[each.name] for each in measurements if each.name in self.measurements]
+            content_bytes = self.content_bytes + measurement_bytes(measurements) - measurement_bytes(replaced)
+            found = Template(together, parent, aliases, content_bytes)
             self._derived[measurements] = found
         self._latest = measurements, ref(found)
         return found
@@ -119,7 +128,8 @@ class Template:
         found = self._derived.get(name)
         if found is None:
             left = {each: measurement for each, measurement in self.measurements.items() if each != name}
-            found = self._derived[name] = Template(left)
+            content_bytes = self.content_bytes - measurement_bytes([self.measurements[name]])
+            found = self._derived[name] = Template(left, content_bytes=content_bytes)
         return found
 
 
@@ -142,6 +152,32 @@ def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
 
 
 NO_MEASUREMENTS = Template({})
+
+
+class _TemplateUsers:
+    """Counts the devices and templates of one tree that keep each template alive, so that its memory counts once."""
+
+    def __init__(self) -> None:
+        self._counts: dict[Template, int] = {}
+
+    def add(self, template: Template | None) -> int:
+        """Return the bytes that this user adds."""
+        if template is None or template is NO_MEASUREMENTS:
+            return 0
+        count = self._counts.get(template, 0)
+        self._counts[template] = count + 1
+        return 0 if count else template.size_bytes + self.add(template.parent)
+
+    def remove(self, template: Template | None) -> int:
+        """Return the bytes that are freed."""
+        if template is None or template is NO_MEASUREMENTS:
+            return 0
+        count = self._counts[template]
+        if count > 1:
+            self._counts[template] = count - 1
+            return 0
+        del self._counts[template]
+        return template.size_bytes + self.remove(template.parent)
 
 
 class Device:
@@ -216,13 +252,15 @@ class SimilarLeaves:
 class Branch:
     """A node of the tree with devices below it. Changed by one thread, under the store's lock."""
 
-    __slots__ = ("_kept_leaves", "_kept_until", "_oldest_first", "children", "devices", "series")
+    __slots__ = ("_kept_leaves", "_kept_until", "_oldest_first", "children", "devices", "series", "size_bytes")
 
     def __init__(self) -> None:
         self.children: dict[str, int] = {}
         """The paths of the devices and branches directly below. No series in one was created before its number."""
         self.devices = self.series = 0
         """The devices on all levels below, and their series."""
+        self.size_bytes = 0
+        """The memory of this branch and of all below it. A shared template counts where it was used first."""
         self._oldest_first: list[str] | None = []
         self._kept_leaves: dict[int, SimilarLeaves] = {}
         """What listings have found from some positions of `oldest_first` on. A new child leaves these valid."""
@@ -327,6 +365,32 @@ def _have_all(devices: Iterable[Device], keys: ColumnKeys) -> bool:
     return True
 
 
+@dataclass(slots=True)
+class _Removal:
+    """A deletion on its way through the tree, with the sums of what it has removed so far."""
+
+    nodes: tuple[str, ...]
+    buckets: Buckets | None
+    devices: int = 0
+    series: int = 0
+    size_bytes: int = 0
+
+
+def _measurement_wanted(nodes: tuple[str, ...], depth: int) -> str | None:
+    """Like `Pattern.measurement_of`, for a device of `depth` nodes that is known to agree with the pattern."""
+    if len(nodes) > depth + 1:
+        return None
+    return nodes[depth] if len(nodes) > depth else WILDCARD
+
+
+def _children_wanted(nodes: tuple[str, ...], depth: int, path: str, branch: Branch) -> Iterable[str]:
+    """The children that agree with the nodes of a pattern, of a branch of `depth` nodes that does."""
+    if len(nodes) <= depth or nodes[depth] == WILDCARD:
+        return branch.children
+    child = series_path(path, nodes[depth])
+    return (child,) if child in branch.children else ()
+
+
 class SchemaTree:
     """Databases, devices, series. Databases do not nest, and nothing is created below a series."""
 
@@ -344,6 +408,16 @@ class SchemaTree:
         self._wide_keys: dict[str, WideKeys] = {}
         self._widened: WidenedSeries | None = NONE_WIDENED
         """A copy of `_wide_keys` for other threads. None until it is needed after a change."""
+        self._template_users = _TemplateUsers()
+
+    @property
+    def series_count(self) -> int:
+        return self.branches.get(ROOT, NO_BRANCH).series
+
+    @property
+    def size_bytes(self) -> int:
+        """The estimated memory of all series. For any thread, without a lock."""
+        return self.branches.get(ROOT, NO_BRANCH).size_bytes
 
     @property
     def widened(self) -> WidenedSeries:
@@ -356,7 +430,7 @@ class SchemaTree:
     def change_count(self) -> int:
         """Grows with each series that is created, widened or deleted. It is the same after a restart."""
         created = self.next_created - 1
-        deleted = created - self.branches.get(ROOT, NO_BRANCH).series
+        deleted = created - self.series_count
         return created + deleted
 
     def kinds_of(self, devices: tuple[str, ...]) -> DeviceKinds:
@@ -480,18 +554,33 @@ class SchemaTree:
         if here is None:
             here = self.devices[device] = self.databases[database][device] = Device(device, database)
         first = self.next_created if first is None else first
+        template, created = here.template, here.created
         here.add(measurements, range(first, first + len(measurements)))
+        grown_bytes = self._note_growth(here, template, created)
         if any(key in (WIDENED_FROM, ROUNDING_WATCH) for each in measurements for key, _ in each.props):
             self._note_widening(device, (), measurements)
         child = here.path
         while parent := split_series(child)[0]:
-            branch = self.branches.get(parent) or self.branches.setdefault(parent, Branch())
+            branch = self.branches.get(parent)
+            if branch is None:
+                branch = self.branches[parent] = Branch()
+                grown_bytes += branch_bytes(parent)
             branch.add(child, first)
             branch.devices += is_new
             branch.series += len(measurements)
+            branch.size_bytes += grown_bytes
             child = parent
         self.next_created = max(self.next_created, first + len(measurements))
         self._end_change()
+
+    def _note_growth(self, device: Device, template: Template, created: Sequence[int]) -> int:
+        """Return the bytes by which the tree has grown since a device had this template and these positions."""
+        grown_bytes = self._template_users.add(device.template) - self._template_users.remove(template)
+        if device.created:
+            grown_bytes += device_bytes(device.path, device.created)
+        if created:
+            grown_bytes -= device_bytes(device.path, created)
+        return grown_bytes
 
     def check_change(self, plan: ChangePropertiesPlan) -> None:
         """Raise an error if a series does not exist, or if its properties are not those that were to be changed."""
@@ -521,8 +610,13 @@ class SchemaTree:
         self._end_change()
 
     def _replace(self, device: Device, series: Measurement) -> None:
+        template = device.template
         device.replace(series)
         self.branches[split_series(device.path)[0]].forget_leaves()
+        grown_bytes = self._note_growth(device, template, device.created)
+        above = device.path
+        while above := split_series(above)[0]:
+            self.branches[above].size_bytes += grown_bytes
 
     def _note_widening(self, device: str, gone: Sequence[Measurement], new: Sequence[Measurement] = ()) -> None:
         """Only the changed series are visited, because thousands of one device may be widened one by one."""
@@ -538,27 +632,72 @@ class SchemaTree:
         if device.path in self._wide_keys or device.path in self.watched:
             self._note_widening(device.path, [device.template.measurements[name] for name in names])
 
-    def remove_series(self, found: Iterable[tuple[Device, Sequence[str]]]) -> None:
-        """Remove series of devices, and the devices that lose all of them."""
-        for device, names in found:
-            self._forget_widening(device, names)
-            if len(names) == len(device.created):
-                del self.devices[device.path]
-                del self.databases[device.database][device.path]
-                device.template, device.created = NO_MEASUREMENTS, ()
-            else:
-                for name in names:
-                    device.remove(name)
-            self._count_off(device.path, len(names))
-        self._end_change()
+    def remove_series(self, pattern: Pattern, buckets: Buckets | None = None) -> bool:
+        """Remove the matching series, and the devices that lose all of them. False if there were none.
+
+        The matches are not listed, because deleting is the way out when series have filled the memory.
+        """
+        removal = _Removal(pattern.nodes, buckets)
+        self._remove_at(ROOT, 1, removal)
+        if removal.series:
+            self._end_change()
+        return removal.series > 0
+
+    def _remove_at(self, path: str, depth: int, removal: _Removal) -> None:
+        """Remove the matches at and below a path of `depth` nodes that agrees with the pattern."""
+        device = self.devices.get(path)
+        if device is not None and is_in(path, removal.buckets):
+            self._remove_of_device(device, _measurement_wanted(removal.nodes, depth), removal)
+        branch = self.branches.get(path)
+        if branch is None:
+            return
+        before = replace(removal)
+        for child in list(_children_wanted(removal.nodes, depth, path, branch)):
+            self._remove_at(child, depth + 1, removal)
+            if not self._has_node(child):
+                branch.remove(child)
+        if not branch.children:
+            del self.branches[path]
+            removal.size_bytes += branch_bytes(path)
+        if removal.series > before.series:
+            branch.devices -= removal.devices - before.devices
+            branch.series -= removal.series - before.series
+            branch.size_bytes -= removal.size_bytes - before.size_bytes
+            branch.forget_leaves()
+
+    def _remove_of_device(self, device: Device, wanted: str | None, removal: _Removal) -> None:
+        template, created = device.template, device.created
+        if wanted is None or (wanted != WILDCARD and wanted not in template.measurements):
+            return
+        if wanted == WILDCARD or len(created) == 1:
+            self._forget_widening(device, template.measurements)
+            del self.devices[device.path]
+            del self.databases[device.database][device.path]
+            device.template, device.created = NO_MEASUREMENTS, ()
+            removal.devices += 1
+        else:
+            self._forget_widening(device, [wanted])
+            device.remove(wanted)
+        removal.series += len(created) - len(device.created)
+        removal.size_bytes -= self._note_growth(device, template, created)
 
     def remove_database(self, path: str) -> None:
         """Remove a database with its devices."""
-        for device in self.databases.pop(path).values():
-            self._forget_widening(device, device.template.measurements)
-            del self.devices[device.path]
-            self._count_off(device.path, len(device.created))
+        self.remove_series(Pattern.parse(path))
+        del self.databases[path]
         self._end_change()
+
+    def has_match(self, pattern: Pattern) -> bool:
+        """True if a series matches. It looks no further than to the first one."""
+        return self._has_match_at(ROOT, 1, pattern.nodes)
+
+    def _has_match_at(self, path: str, depth: int, nodes: tuple[str, ...]) -> bool:
+        device = self.devices.get(path)
+        wanted = _measurement_wanted(nodes, depth)
+        if device is not None and (wanted == WILDCARD or wanted in device.template.measurements):
+            return True
+        children = _children_wanted(nodes, depth, path, self.branches.get(path, NO_BRANCH))
+        return any(self._has_match_at(child, depth + 1, nodes) for child in children)
 
     def find(self, path: str) -> Series | None:
         device, measurement = split_series(path)
@@ -573,10 +712,10 @@ class SchemaTree:
         """True for a series with devices at or below its path. Only different parts of a spread database make both."""
         return self._has_node(path) and self.find(path) is not None
 
-    def matching(self, pattern: Pattern, buckets: Buckets | None = None) -> Iterator[tuple[Device, list[str]]]:
+    def matching(self, pattern: Pattern) -> Iterator[tuple[Device, list[str]]]:
         """Devices with their matching series, sorted by database and device."""
         for device in self.candidate_devices(pattern):
-            if is_in(device.path, buckets) and (found := device.matching(pattern)):
+            if found := device.matching(pattern):
                 yield device, found
 
     def candidate_devices(self, pattern: Pattern) -> list[Device]:
@@ -596,17 +735,3 @@ class SchemaTree:
     def _end_change(self) -> None:
         self.version = object()
         self._layouts = BoundedCache(_LAYOUTS_MAX_BYTES)
-
-    def _count_off(self, device: str, series: int) -> None:
-        """A device has lost some series, and may be gone."""
-        child, is_gone = device, device not in self.devices
-        while parent := split_series(child)[0]:
-            branch = self.branches[parent]
-            branch.devices -= is_gone
-            branch.series -= series
-            branch.forget_leaves()
-            if not self._has_node(child):
-                branch.remove(child)
-            if not branch.children:
-                del self.branches[parent]
-            child = parent

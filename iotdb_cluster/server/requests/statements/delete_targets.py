@@ -1,0 +1,74 @@
+"""Translates the patterns of a DELETE or DELETE TIMESERIES into those of plans.
+
+A pattern of a plan matches all series below it, has no `**`, and knows no aliases. A whole subtree is translated
+without a list of its series, because deleting it is the way out when series have filled the memory.
+"""
+
+from collections.abc import Sequence
+
+from iotdb_cluster.server.requests.statements.update_context import UpdateContext
+from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.types.paths import ROOT, WILDCARD, series_path
+from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
+
+
+class DeleteTargets:
+    """The targets of one statement."""
+
+    def __init__(self, update: UpdateContext) -> None:
+        self._cluster = update.node.cluster
+        self._finder = update.finder
+        self._rules = update.session.rules
+        self.series: set[str] = set()
+        """The targets so far that mean one series."""
+
+    async def of(self, pattern: str) -> Sequence[str]:
+        """The targets of a pattern. One that plans understand is its own target, even if it matches nothing."""
+        if self._is_own_target(pattern):
+            await self.note_spread_series([pattern])
+            return [pattern]
+        parsed = Pattern.of_statement(pattern, matches_below=self._rules.matches_below)
+        subtree = await self._subtree(parsed)
+        if subtree is None:
+            return await self._listed(parsed)
+        return [subtree] if await self._finds(subtree, matches_below=True) else []
+
+    async def have_match(self, pattern: str, targets: Sequence[str]) -> bool:
+        """True if the result of `of` matches a series."""
+        return await self._finds(pattern, matches_below=True) if self._is_own_target(pattern) else bool(targets)
+
+    def _is_own_target(self, pattern: str) -> bool:
+        return self._rules.is_strict or (self._rules.matches_below and ANY_NODES not in pattern)
+
+    async def note_spread_series(self, patterns: Sequence[str]) -> None:
+        """In a spread database, the path of a series means only that series."""
+        for pattern in filter(self._cluster.is_spread, patterns):
+            # `spread_series` lists all series below a path, so it is asked only if the path may be a series.
+            if await self._finds(pattern, matches_below=False):
+                self.series.update(await self._finder.spread_series([pattern]))
+
+    async def _finds(self, pattern: str, *, matches_below: bool) -> bool:
+        listing = Listing(pattern, matches_below, Kind.SERIES, limit=1, in_runs=True)
+        return await self._finder.listings.listed(listing, lambda rows: next(rows, None) is not None)
+
+    async def _subtree(self, pattern: Pattern) -> str | None:
+        """One target that means the same as a pattern that ends in `*` or `**`. None if there is no such target."""
+        wide = pattern.wide
+        if pattern.path == wide + BELOW:
+            # The shorter target is faster for later reads, but would also match a series at its own path.
+            is_series = wide != ROOT and await self._finds(wide, matches_below=False)
+            return series_path(wide, WILDCARD) if is_series else wide
+        if pattern.path == wide and pattern.nodes[-1] == WILDCARD:
+            return None if await self._finds(wide + BELOW, matches_below=False) else wide
+        return None
+
+    async def _listed(self, pattern: Pattern) -> Sequence[str]:
+        found = await self._finder.matching([pattern.path], self._rules)
+        series = [known.path for known in found[pattern.path]]
+        # One plan with the wider pattern replaces a plan for each series, if it means the same.
+        if series and pattern.wide not in series and all(map(pattern.matches, series)):
+            below = (await self._finder.find([pattern.wide]))[pattern.wide]
+            if {known.path for known in below} == set(series):
+                return [pattern.wide]
+        self.series.update(series)
+        return series

@@ -1,0 +1,67 @@
+"""Finds the paths whose series take most of the memory, and the level at which they differ.
+
+Usually a collector has put an id into a tag, or into the name of a field. The work depends on the depth of the tree,
+but not on the number of series.
+"""
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from iotdb_cluster.storage.timeseries.schema.tree import NO_BRANCH, SchemaTree
+from iotdb_cluster.types.paths import ROOT, nodes_of
+
+_LEAST_SHARE = 10
+"""A path is named if it has one part in so many of the memory."""
+
+_MOST_CHILDREN = 100
+"""The search ends at a path with more children."""
+
+
+class Crowd(NamedTuple):
+    """The series below a path."""
+
+    path: str
+    series: int
+    size_bytes: int
+    example: str
+    """One of the devices."""
+    level: int
+    """The level with most different names on the way to `example`. It may be that of its measurements. Root has 0."""
+
+
+def crowds(tree: SchemaTree) -> list[Crowd]:
+    """The caller holds the store's lock."""
+    paths = _largest(tree, ROOT, tree.size_bytes // _LEAST_SHARE) if tree.devices else ()
+    return [_crowd_at(tree, path) for path in paths]
+
+
+def _largest(tree: SchemaTree, path: str, least_bytes: int) -> Iterator[str]:
+    """The deepest paths that have `least_bytes`. A device has no size of its own, so its parent stands for it."""
+    children = tree.branches[path].children
+    large = []
+    if len(children) <= _MOST_CHILDREN:
+        large = [child for child in children if tree.branches.get(child, NO_BRANCH).size_bytes > least_bytes]
+    rest_bytes = tree.branches[path].size_bytes - sum([tree.branches[child].size_bytes for child in large])
+    if not large or 2 * rest_bytes > tree.branches[path].size_bytes:
+        yield path
+        return
+    for child in large:
+        yield from _largest(tree, child, least_bytes)
+
+
+def _crowd_at(tree: SchemaTree, path: str) -> Crowd:
+    name_counts: list[int] = []
+    example = path
+    while (branch := tree.branches.get(example)) is not None:
+        name_counts.append(len(branch.children))
+        newest = islice(reversed(branch.children), _MOST_CHILDREN)
+        example = max(newest, key=lambda child: _series_at(tree, child))
+    name_counts.append(_series_at(tree, example))
+    level = len(nodes_of(path)) + name_counts.index(max(name_counts))
+    return Crowd(path, tree.branches[path].series, tree.branches[path].size_bytes, example, level)
+
+
+def _series_at(tree: SchemaTree, path: str) -> int:
+    device = tree.devices.get(path)
+    return tree.branches.get(path, NO_BRANCH).series + (0 if device is None else len(device.created))
