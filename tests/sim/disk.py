@@ -37,6 +37,8 @@ class _File:
     content: bytearray = field(default_factory=bytearray)
     durable_to: int = 0
     holes: list[tuple[int, int, bytes]] = field(default_factory=list)
+    skipped: list[tuple[int, int, bytes]] = field(default_factory=list)
+    """Writes before `durable_to` that no sync has covered. They are lost like holes, but a full sync saves them."""
     old: bytes = b""
     uncut: bytes = b""
     unsynced_zeros: int = 0
@@ -52,12 +54,18 @@ class _File:
         """What was on the disk behind `durable_to` before the writes that are not synced."""
         return (self.old or self.uncut)[self.durable_to :]
 
+    def skip_unsynced(self) -> None:
+        """Leave the writes so far out of a sync of the next one."""
+        if self.durable_to < len(self.content):
+            self.skipped.append((self.durable_to, len(self.content), self.before))
+            self.durable_to = len(self.content)
+
     def cut_power(self, random: Random) -> None:
         """Each sector that is not synced has its new or its old content, whatever the others have."""
         if self.unsynced_zeros:
             grown = random.choice((bytes, random.randbytes))(random.randint(0, self.unsynced_zeros))
             self.old = self.old[: -self.unsynced_zeros] + grown
-        self.holes.append((self.durable_to, len(self.content), self.before))
+        self.holes += [*self.skipped, (self.durable_to, len(self.content), self.before)]
         if self.uncut and random.random() < 0.5:
             self.old = self.uncut
         self.settle()
@@ -73,6 +81,7 @@ class _File:
     def settle(self) -> None:
         """Everything is synced; that does not bring back what a failed sync lost."""
         self.content, self.old, self.uncut = bytearray(self.whole), b"", b""
+        self.skipped = []
         self.durable_to = len(self.content)
         self.unsynced_zeros = 0
 
@@ -115,16 +124,21 @@ class SimAppendFile:
         self._failed = False
 
     def write_durably(self, data: Bytes) -> None:
-        """Append all of `data` and sync it; a crash may come in between."""
+        """Append all of `data` and sync only that, as `RWF_DSYNC` does. A crash may come in between."""
+        self._check("write")
+        self._file.skip_unsynced()
         self.write(data)
-        self.sync()
+        self._sync(self._disk.sync_last_write)
 
     def sync(self) -> None:
         """Make everything written durable."""
+        self._sync(self._disk.sync_file)
+
+    def _sync(self, sync: Callable[[str, _File], None]) -> None:
         self._check("sync")
         self._failed = True
         self._disk.step("before_sync", self._path)
-        self._disk.sync_file(self._path, self._file)
+        sync(self._path, self._file)
         self._disk.step("after_sync", self._path)
         self._failed = False
 
@@ -401,17 +415,26 @@ class SimDisk:
 
     def sync_file(self, path: str, file: _File) -> None:
         """Make what was written durable, or lose it and say so."""
+        self._sync_writes(path, file, file.skipped)
+        file.uncut, file.unsynced_zeros = b"", 0
+
+    def sync_last_write(self, path: str, file: _File) -> None:
+        """Like `sync_file`, but skipped writes and zeros that were filled ahead stay unsynced."""
+        self._sync_writes(path, file, [])
+
+    def _sync_writes(self, path: str, file: _File, skipped: list[tuple[int, int, bytes]]) -> None:
+        """Sync the bytes after `durable_to`, and these skipped writes, which are removed from their list."""
         if self.on_sync is not None:
-            self.on_sync(path, len(file.content) - file.durable_to)
+            self.on_sync(path, len(file.content) - file.durable_to + sum(stop - start for start, stop, _ in skipped))
         try:
             self._refuse("sync", path)
         except StorageFailure:
             # The pages are marked clean all the same: no later sync writes them (Rebello et al., ATC 2020).
-            file.holes.append((file.durable_to, len(file.content), file.before))
-            file.durable_to = len(file.content)
+            file.holes += [*skipped, (file.durable_to, len(file.content), file.before)]
             raise
-        file.durable_to, file.uncut = len(file.content), b""
-        file.unsynced_zeros = 0
+        finally:
+            file.durable_to = len(file.content)
+            skipped.clear()
 
     def _file(self, path: str) -> _File:
         file = self._files.get(checked_path(path))

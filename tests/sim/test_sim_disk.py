@@ -56,6 +56,21 @@ def test_what_was_synced_stays_and_what_was_not_is_lost_in_every_way() -> None:
     assert garbage and not any(isinstance(content, bytes) and b"CC" in content[:4] for content in found)
 
 
+@pytest.mark.parametrize("is_synced_later", [False, True])
+def test_a_durable_write_saves_only_its_own_bytes(is_synced_later: bool) -> None:
+    def make(disk: SimDisk) -> None:
+        file = disk.append("log")
+        file.write(b"AA")
+        file.write_durably(b"BB")
+        if is_synced_later:
+            file.sync()
+
+    found = outcomes(make, lambda disk: disk.read("log"))
+    assert all(isinstance(content, bytes) and content[2:] == b"BB" for content in found)
+    assert (True, not is_synced_later) == (b"AABB" in found, b"\0\0BB" in found)
+    assert is_synced_later == (len(found) == 1)
+
+
 def test_a_killed_process_loses_nothing_that_it_wrote() -> None:
     disk = SimDisk(Random(0))
     file = disk.append("log")

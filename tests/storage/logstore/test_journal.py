@@ -11,7 +11,7 @@ from iotdb_cluster.storage.logstore.segment import segment_name
 from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId, HardState, LeftMark, NodeId
-from tests.sim.disk import SimAppendFile, SimDisk
+from tests.sim.disk import SimDisk
 from tests.storage.logstore.journal_world import SMALL, THREE, World, entries_from, new_world, segments
 
 
@@ -106,8 +106,8 @@ def test_a_mark_that_fills_a_segment_is_durable_before_the_next_one_begins() -> 
         assert 2 == found.entries[-1].index
 
 
-def test_a_batch_after_a_mark_syncs_the_whole_file(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A start reads no batch behind a lost mark. On a real disk, `write_durably` would leave the mark unsynced."""
+def test_a_batch_after_a_mark_syncs_the_whole_file() -> None:
+    """A start reads no batch behind a lost mark. `write_durably` alone would leave the mark unsynced."""
     world = new_world()
     world.create(1)
     world.sync()
@@ -115,8 +115,6 @@ def test_a_batch_after_a_mark_syncs_the_whole_file(monkeypatch: pytest.MonkeyPat
     world.maintain()
     world.maintain()
     assert world.journal.total_bytes > end_of_batch, "a quiet log gets a mark"
-    # The simulated call syncs all earlier bytes, too. Here it syncs none, so that only a full sync counts.
-    monkeypatch.setattr(SimAppendFile, "write_durably", SimAppendFile.write)
     synced_bytes: list[int] = []
     world.disk.on_sync = lambda path, count: synced_bytes.append(count)
     world.append(1, entries_from(1, 3))
