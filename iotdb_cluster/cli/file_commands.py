@@ -53,7 +53,8 @@ def export(
     The file appears when it is complete. If a large export ends early, its rows so far stay beside the file, and
     --resume continues from there.
 
-    An existing file is replaced. Pass --no-replace if you delete the points afterwards, or let them expire.
+    An existing file is replaced. If the export has no values, that file is kept under a new name. Pass --no-replace if
+    you delete the points afterwards, or let them expire.
     """
     if form not in (PLAIN, TOOL):
         raise CommandRefused(f"--form {form}: one of {PLAIN}, {TOOL} is needed")
@@ -66,7 +67,7 @@ def export(
         ProgressBar() as bar,
     ):
         bar.begin("exporting", None)
-        rows = export_query(
+        rows, kept = export_query(
             session,
             source,
             file,
@@ -80,6 +81,8 @@ def export(
         )
     if session.warning:
         print(session.warning, file=sys.stderr)
+    if kept is not None:
+        print(f"the export has no values, so the earlier {file} was kept as {kept}", file=sys.stderr)
     print(counted(rows, "row"))
 
 

@@ -6,6 +6,7 @@ import time
 import pytest
 
 from iotdb_cluster.errors import RequestError
+from tests.apps.backup.conftest import command
 from tests.apps.backup.published import in_duckdb
 from tests.project.collector import FIRST_TIME, Collector
 from tests.project.pages import PROJECT
@@ -123,6 +124,8 @@ def test_an_export_that_is_repeated_after_the_delete_keeps_the_only_copy(server,
         server.run(*export, "--no-replace")
         server.sql(f"DELETE FROM {TANK}.level WHERE time < {FIRST_TIME}")
         assert "old.parquet exists" in server.refusal(*export, "--no-replace")
-        server.run("import", export[-1])
+        repeated = command(*export, "--node", server.address)
+        assert (0, "0 rows\n") == (repeated.status, repeated.out)
+        server.run("import", re.search("was kept as (.*)", repeated.err)[1])
     assert {FIRST_TIME - 1: 7} | dict.fromkeys(collector.times["level"], 9) == levels(server)
     assert "1 row" in server.run(*export), "a nightly script still replaces its file"

@@ -38,6 +38,11 @@ def run(session, monkeypatch, tmp_path):
     return invoke
 
 
+@pytest.fixture
+def database(tmp_path):
+    return f"root.{tmp_path.name}"
+
+
 def content(session, database):
     """The type and the points of each series."""
     types = {row[0]: row[3] for row in session.query(f"SHOW TIMESERIES {database}.**")}
@@ -106,6 +111,37 @@ def test_a_path_means_the_same_in_both_dialects(run, session):
     assert [[5], [6]] == [
         list(json.loads(Path(file).read_text())[0].values())[1:] for file in ("path.json", "query.json")
     ]
+
+
+@pytest.mark.parametrize("name", ["old.csv", "old.json", "old.parquet"])
+@pytest.mark.parametrize("select", ["SELECT * FROM {}", "SELECT avg(v) FROM {} GROUP BY ([0, 4), 2ms)"])
+def test_an_export_without_values_keeps_each_earlier_file_that_has_rows(session, database, tmp_path, name, select):
+    file = tmp_path / name
+
+    def export():
+        return export_query(session, select.format(f"{database}.d"), file, None, lambda _: None).kept
+
+    for number in (1, 2):
+        session.execute(f"INSERT INTO {database}.d(time, v) VALUES (1, {number})")
+        file.unlink(missing_ok=True)
+        assert export() is None
+        only_copy = file.read_bytes()
+        session.execute(f"DELETE FROM {database}.d.v")
+        kept = export()
+        assert (f"old.kept-{number}{file.suffix}", only_copy) == (kept.name, kept.read_bytes())
+        assert export() is None
+    assert 3 == len(list(tmp_path.iterdir()))
+
+
+@pytest.mark.parametrize("name", ["none.csv", "none.json", "none.parquet"])
+def test_a_file_without_rows_is_replaced_but_a_damaged_one_is_kept(run, session, database, name):
+    session.execute(f"INSERT INTO {database}.d(time, v, w) VALUES (1, 1, 1)")
+    for column in "vw":
+        run("export", f"SELECT {column} FROM {database}.d WHERE time > 1", name)
+    assert [Path(name)] == list(Path().iterdir())
+    Path(name).write_bytes(b"PAR1 cut off")
+    run("export", f"SELECT v FROM {database}.d WHERE time > 1", name)
+    assert b"PAR1 cut off" == Path(name.replace(".", ".kept-1.")).read_bytes()
 
 
 def test_no_replace_keeps_a_file_that_appears_during_the_export(session, tmp_path):

@@ -1,14 +1,13 @@
 """Exports series to a file, part by part. Parts beside the file let an export continue after an interruption."""
 
 import json
-import os
 import shutil
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from itertools import chain
 from pathlib import Path
-from typing import BinaryIO
+from typing import NamedTuple
 
 import pyarrow as pa
 import pyarrow.parquet
@@ -16,6 +15,7 @@ import pyarrow.parquet
 from iotdb_cluster.apps.import_export.binary_columns import joined, with_binary
 from iotdb_cluster.apps.import_export.exporter.formats import CSV, PARQUET, WRITERS, is_part, with_types
 from iotdb_cluster.apps.import_export.exporter.mixed_types import split_by_types
+from iotdb_cluster.apps.import_export.exporter.target_file import TargetFile
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.apps.import_export.tool_form import write_tool_csv
 from iotdb_cluster.client.connections.statuses import is_transient
@@ -24,7 +24,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, RequestError
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_literal
-from iotdb_cluster.system.new_files import make_directories, sync_directory, sync_file, synced, write_file
+from iotdb_cluster.system.new_files import make_directories, synced, write_file
 from iotdb_cluster.types.paths import split_series, stored_path
 from iotdb_cluster.types.precision import Precision
 
@@ -40,6 +40,12 @@ class State:
     parts: int = 0
     last_time: int | None = None
     """The time of the last row; None if rows have no times."""
+
+
+class Exported(NamedTuple):
+    rows: int
+    kept: Path | None
+    """The new name of an earlier file, whose rows the export has not replaced because it has no values."""
 
 
 class Parts:
@@ -100,8 +106,8 @@ def export_query(
     typed_header: bool = False,
     guard: bool = True,
     may_replace: bool = True,
-) -> int:
-    """Write a query, or the series of a path or pattern, into a new file; returns the number of rows.
+) -> Exported:
+    """Write a query, or the series of a path or pattern, into a new file.
 
     The file appears when it is complete. `on_progress` is called with the number of fetched rows. After an
     interruption, `resume` continues. Series are read from the last time on. A query runs again and skips the rows that
@@ -113,8 +119,8 @@ def export_query(
         raise CommandRefused(f"{target}: pass --format {allowed}, or end the name with it")
     if not target.parent.is_dir():
         raise CommandRefused(f"{target}: there is no directory {target.parent}; make it first")
-    if not may_replace:
-        _check_absent(target)
+    file = TargetFile(target, may_replace=may_replace)
+    file.check_free()
     write = write_tool_csv if tool else WRITERS[kind]
     parts = Parts(target)
     state = parts.begin(source, resume=resume)
@@ -137,38 +143,15 @@ def export_query(
                 rest = []
             on_progress(parts.state.rows + sum(map(len, rest)))
     schema = with_binary(schema, [*map(pa.parquet.read_schema, parts.paths()), *(table.schema for table in rest)])
-    tables = (table.cast(schema) for table in chain(map(pa.parquet.read_table, parts.paths()), rest))
+    tables = (file.noted(table.cast(schema)) for table in chain(map(pa.parquet.read_table, parts.paths()), rest))
     labelled = with_types(schema) if typed_header and kind != PARQUET else schema
     tables = (table.rename_columns(labelled.names) for table in tables)
     if guard and kind == CSV and not tool:
         labelled, tables = guarded_tables(labelled, tables)
-    with _complete_file(target, may_replace=may_replace) as out:
+    with file.writing() as out:
         rows = write(labelled, tables, out)
     parts.remove()
-    return rows
-
-
-def _check_absent(target: Path) -> None:
-    if target.exists():
-        raise CommandRefused(f"{target} exists, and may be the only copy of its points: choose another name")
-
-
-@contextmanager
-def _complete_file(target: Path, *, may_replace: bool) -> Iterator[BinaryIO]:
-    """A file that gets its name only if the block succeeds."""
-    unfinished = target.with_name(target.name + ".part")
-    try:
-        with unfinished.open("wb") as out:
-            yield out
-            sync_file(out)
-        if not may_replace:
-            _check_absent(target)
-    except BaseException:
-        unfinished.unlink(missing_ok=True)
-        raise
-    os.replace(unfinished, target)
-    # The user may drop the database next, which is durable at once.
-    sync_directory(target.parent)
+    return Exported(rows, file.kept)
 
 
 @contextmanager

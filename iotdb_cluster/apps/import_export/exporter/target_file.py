@@ -1,0 +1,84 @@
+"""Gives an exported file its name, without costing the only copy of the points that an earlier export has saved."""
+
+import filecmp
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import count
+from pathlib import Path
+from typing import BinaryIO
+
+import pyarrow as pa
+import pyarrow.parquet
+
+from iotdb_cluster.apps.import_export.exporter.formats import DEVICE
+from iotdb_cluster.client.result import TIME
+from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.new_files import sync_directory, sync_file
+
+_EMPTY_MAX_BYTES = 1 << 20
+"""A larger file is taken to have rows, without being read."""
+
+
+class TargetFile:
+    """The file of one export. Somebody who exports points and then deletes them may run the same export again."""
+
+    def __init__(self, path: Path, *, may_replace: bool) -> None:
+        self._path = path
+        self._may_replace = may_replace
+        self._has_values = False
+        self.kept: Path | None = None
+        """The new name of the earlier file, if an export without values would have replaced its rows."""
+
+    def check_free(self) -> None:
+        if not self._may_replace and self._path.exists():
+            raise CommandRefused(f"{self._path} exists, and may be the only copy of its points: choose another name")
+
+    def noted(self, table: pa.Table) -> pa.Table:
+        """Pass each table through this. A query with windows has rows even without points, but they have no values."""
+        columns = [
+            column for name, column in zip(table.schema.names, table.columns, strict=True) if name not in (TIME, DEVICE)
+        ]
+        self._has_values |= any(column.null_count < len(column) for column in columns)
+        return table
+
+    @contextmanager
+    def writing(self) -> Iterator[BinaryIO]:
+        """The file gets its name only if the block succeeds."""
+        unfinished = self._path.with_name(self._path.name + ".part")
+        try:
+            with unfinished.open("wb") as out:
+                yield out
+                sync_file(out)
+            self.check_free()
+            if not self._has_values and self._would_lose_rows(unfinished):
+                self._keep_earlier_file()
+        except BaseException:
+            unfinished.unlink(missing_ok=True)
+            raise
+        os.replace(unfinished, self._path)
+        # The user may drop the database next, which is durable at once.
+        sync_directory(self._path.parent)
+
+    def _would_lose_rows(self, new: Path) -> bool:
+        return self._path.is_file() and not filecmp.cmp(self._path, new, shallow=False) and _may_have_rows(self._path)
+
+    def _keep_earlier_file(self) -> None:
+        """The new name keeps the ending, so that `import` still knows the format."""
+        names = (self._path.with_stem(f"{self._path.stem}.kept-{number}") for number in count(1))
+        self.kept = self._path.rename(next(name for name in names if not os.path.lexists(name)))
+        sync_directory(self._path.parent)
+
+
+def _may_have_rows(path: Path) -> bool:
+    """False only for what an export without rows writes, in any of the formats."""
+    if path.stat().st_size > _EMPTY_MAX_BYTES:
+        return True
+    content = path.read_bytes()
+    if content.startswith(b"PAR1"):
+        try:
+            return bool(pyarrow.parquet.read_metadata(path).num_rows)
+        except (pa.ArrowException, OSError):
+            return True  # Somebody may be able to mend it.
+    is_heading = content.removeprefix(b'"').startswith(TIME.encode()) and len(content.splitlines()) == 1
+    return not is_heading and b"".join(content.split()) not in (b"", b"[]")
