@@ -6,13 +6,14 @@ a batch are regular, `regular_lines` finds their parts instead, which is faster 
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.apps.line_protocol.recordings import Lines, Recordings
 from iotdb_cluster.apps.line_protocol.regular_lines import regular_lines
 from iotdb_cluster.apps.line_protocol.values import HIDDEN, INT64, LineRefused, offsets_in, shown, values_of
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
@@ -94,28 +95,40 @@ class _TimeRules(NamedTuple):
     now_ns: int
     cluster: Precision
     recent_ns: int | None
+    recordings: Recordings | None
 
-    def refusals(self, times_ns: NDArray[np.int64]) -> dict[int, str]:
+    def refusals(self, heads: Sequence[str], times_ns: NDArray[np.int64]) -> dict[int, str]:
         """The reasons of the rows whose time is in a coarser unit than `precision`."""
-        if self.recent_ns is None or self.precision == "auto":
+        if self.recent_ns is None or self.recordings is None or self.precision == "auto":
             return {}
         unit_ns = PRECISIONS[self.precision]
         sent = times_ns // unit_ns
         return {
-            row: f"the time {sent[row]} is in January 1970 with precision={self.precision}: set precision={unit}"
+            row: f"the time {sent[row]} is in January 1970 with precision={self.precision}: set precision={unit}. "
+            f"If it is an elapsed time, convert it to {self.cluster}, and set precision={self.cluster}"
             for row, unit in mistaken_units(sent, unit_ns, self.cluster, self.recent_ns).items()
+            if not self.recordings.is_elapsed(heads[row], unit)
         }
 
 
 def parse(
-    body: bytes, precision: str, now_ns: int, cluster: Precision = Precision.MS, *, recent_ns: int | None = None
+    body: bytes,
+    precision: str,
+    now_ns: int,
+    cluster: Precision = Precision.MS,
+    *,
+    recent_ns: int | None = None,
+    recordings: Recordings | None = None,
 ) -> Iterator[Batch]:
     """Parse all lines of `body`. A malformed line does not affect the others.
 
     `precision` is the unit of their times, one of `PRECISIONS`. The result has times in the unit of the `cluster`.
-    A line without a time gets `now_ns`. With `recent_ns`, the present time, lines with `mistaken_units` are refused.
+    A line without a time gets `now_ns`. With `recent_ns`, the present time, lines with `mistaken_units` are refused,
+    unless they belong to a recording. Pass `recordings` if the body is only a part of a file.
     """
-    rules = _TimeRules(precision, now_ns, cluster, recent_ns)
+    if recent_ns is not None and recordings is None:
+        recordings = recordings_in(lambda: [body], precision, recent_ns)
+    rules = _TimeRules(precision, now_ns, cluster, recent_ns, recordings)
     at, number = 0, 1
     while at < len(body):
         end = body.find(b"\n", at + BATCH_CHARACTERS) + 1 or len(body)
@@ -127,6 +140,18 @@ def parse(
         at, number = end, number + batch.line_count
 
 
+def recordings_in(bodies: Callable[[], Iterable[bytes]], precision: str, now_ns: int) -> Recordings:
+    """The bodies are parsed once more for this, but only if a time looks mistaken."""
+    unit_ns = PRECISIONS[precision]
+
+    def read() -> Iterator[Lines]:
+        for body in bodies():
+            for batch in parse(body, precision, now_ns, Precision.NS):
+                yield batch.rows.devices, batch.rows.times // unit_ns
+
+    return Recordings(read, unit_ns, now_ns)
+
+
 def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
     """Parse lines, of which the first has this number. None unless all are regular, with valid heads and times."""
     lines = regular_lines(text if text.endswith(b"\n") else text + b"\n")
@@ -136,7 +161,7 @@ def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
     if int(lines.times.max()) * unit_ns not in INT64:
         return None
     times_ns = lines.times * (_guessed_units_ns(lines.times) if rules.precision == "auto" else unit_ns)
-    if rules.refusals(times_ns):
+    if rules.refusals(lines.heads, times_ns):
         return None
     values, numbers = values_of(lines.fields, rules.cluster), range(number, number + len(times_ns))
     times = times_ns // (10**9 // rules.cluster.per_second)
@@ -190,7 +215,7 @@ def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
             refused[numbers[row]] = f"{advice}: set the parameter precision to the unit of your times"
             times_ns[row] = 0
     exact_times = np.array(times_ns, np.int64)
-    too_early = rules.refusals(exact_times)
+    too_early = rules.refusals(heads, exact_times)
     refused |= {numbers[row]: reason for row, reason in too_early.items()}
     times = exact_times // (10**9 // rules.cluster.per_second)
     texts = [text.encode() for text in split.texts]

@@ -9,6 +9,7 @@ import numpy as np
 
 from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
+from iotdb_cluster.apps.line_protocol.recordings import Recordings
 from iotdb_cluster.apps.line_protocol.values import add_reason
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.session import Session
@@ -54,7 +55,16 @@ class LineWriter:
         self.paths = paths or DevicePaths()
         self._may_pass = may_pass
 
-    def write(self, session: Session, database: str, data: bytes, precision: str = "ns", policy: str = "") -> Outcome:
+    def write(
+        self,
+        session: Session,
+        database: str,
+        data: bytes,
+        precision: str = "ns",
+        policy: str = "",
+        *,
+        recordings: Recordings | None = None,
+    ) -> Outcome:
         """Write whole lines. For each series and time, the last value counts.
 
         Raises `RequestError` if the user may write none of the lines, or if they should be sent again. That is harmless
@@ -65,7 +75,7 @@ class LineWriter:
         denied: list[RequestError] = []
         row_count = 0
         now_ns = time.time_ns()
-        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns):
+        for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns, recordings=recordings):
             outcome.line_count += batch.line_count
             outcome.refused |= batch.refused
             row_count += len(batch.rows)

@@ -4,6 +4,7 @@ They fall into January 1970. If the cluster then cuts off their last digits, the
 """
 
 import numpy as np
+from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.precision import Precision
@@ -13,6 +14,7 @@ UNITS_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 _FIRST_RECENT_NS = 1_009_843_200 * 10**9
 """The start of 2002. Tests often write the second 1 in nanoseconds, and that number of seconds is in 2001."""
 _AHEAD_NS = 366 * 86_400 * 10**9
+_ELAPSED_MAX_NS = 3_653 * 86_400 * 10**9
 
 
 def mistaken_units(times: Times, unit_ns: int, cluster: Precision, now_ns: int) -> dict[int, str]:
@@ -20,12 +22,30 @@ def mistaken_units(times: Times, unit_ns: int, cluster: Precision, now_ns: int) 
 
     It is empty if the cluster keeps all digits, because such times can still be corrected.
     """
-    last_recent_ns = now_ns + _AHEAD_NS
-    if unit_ns >= UNITS_NS[cluster] or not len(times) or int(times.min()) * unit_ns * 1_000 > last_recent_ns:
+    if unit_ns >= UNITS_NS[cluster] or not len(times) or int(times.min()) > _last_mistaken(unit_ns, now_ns):
         return {}
     units: dict[int, str] = {}
-    for name, coarser_ns in UNITS_NS.items():
-        if coarser_ns > unit_ns:
-            is_recent = (times >= _FIRST_RECENT_NS // coarser_ns) & (times <= last_recent_ns // coarser_ns)
-            units |= dict.fromkeys(np.flatnonzero(is_recent).tolist(), name)
+    for name, recent in recent_ranges(unit_ns, now_ns).items():
+        is_recent = (times >= recent.start) & (times < recent.stop)
+        units |= dict.fromkeys(np.flatnonzero(is_recent).tolist(), name)
     return units
+
+
+def recent_ranges(unit_ns: int, now_ns: int) -> dict[str, range]:
+    """The numbers that are recent times in each unit that is coarser than `unit_ns`."""
+    return {
+        name: range(_FIRST_RECENT_NS // coarser_ns, (now_ns + _AHEAD_NS) // coarser_ns + 1)
+        for name, coarser_ns in UNITS_NS.items()
+        if coarser_ns > unit_ns
+    }
+
+
+def is_early(times: Times, unit_ns: int) -> NDArray[np.bool_]:
+    """True for the times within ten years of 0. They are elapsed times, or have a wrong unit."""
+    limit = _ELAPSED_MAX_NS // unit_ns
+    return (times >= -limit) & (times <= limit)
+
+
+def _last_mistaken(unit_ns: int, now_ns: int) -> int:
+    """No greater number is recent in a coarser unit."""
+    return (now_ns + _AHEAD_NS) // (unit_ns * 1_000)

@@ -8,6 +8,7 @@ import pytest
 
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
+from tests.apps.backup.conftest import Server
 from tests.apps.import_export.rig import ms
 from tests.nodes.rig import one_node
 
@@ -117,6 +118,17 @@ def test_the_preview_has_a_last_row_without_a_line_break(read):
 def test_line_protocol_in_too_fine_a_unit_is_refused_before_it_is_written(read):
     with pytest.raises(ValueRefused, match=r"line 1: .* January 1970"):
         read("m x=1 1700000000000\n", time_format="ns")
+
+
+@pytest.mark.slow
+def test_elapsed_times_in_line_protocol_are_judged_by_the_whole_file(tmp_path, monkeypatch):
+    monkeypatch.setattr(csv_table, "PIECE_BYTES", 200)
+    file = tmp_path / "run.lp"
+    file.write_text("".join(f"run x=1 {minute * 60 * 10**9}\n" for minute in range(60)))
+    with one_node(tmp_path / "node") as node:
+        server = Server(node.client_address)
+        server.run("import", file, "--prefix", "root.lab", "--time-format", "ns")
+        assert [(60,)] == server.sql("SELECT count(x) FROM root.lab.run")
 
 
 @pytest.mark.process

@@ -332,8 +332,60 @@ def test_any_bytes_are_parsed_or_refused(body: bytes) -> None:
     ],
 )
 def test_a_recent_time_in_a_coarser_unit_is_refused(fields, time, precision, cluster, fitting) -> None:
-    body = f"m {fields} 5\nm {fields} {time}\n".encode()
+    present = 1_800_000_000 * 10**9 // parser.PRECISIONS[precision]
+    body = f"m {fields} {present}\nm {fields} {time}\n".encode()
     (batch,) = parse(body * 100, precision, 0, Precision(cluster), recent_ns=1_800_000_000 * 10**9)
     reason = f"the time {time} is in January 1970 with precision={precision}: set precision={fitting}"
+    reason += f". If it is an elapsed time, convert it to {cluster}, and set precision={cluster}"
     assert (dict.fromkeys(range(2, 201, 2), reason) if fitting else {}) == batch.refused
     assert 200 == len(batch.rows) + len(batch.refused)
+
+
+SECOND_NS = 10**9
+NOW_NS = 1_800_000_000 * SECOND_NS
+
+
+def refused_times(lines, fields="v=1", precision="ns"):
+    """Parse lines that are pairs of a head and a time."""
+    body = "".join(f"{head} {fields} {time}\n" for head, time in lines).encode()
+    batches = list(parse(body, precision, NOW_NS, recent_ns=NOW_NS))
+    refused = [lines[number - 1][1] for batch in batches for number in batch.refused]
+    assert len(lines) == len(refused) + sum(len(batch.rows) for batch in batches)
+    return refused
+
+
+@pytest.mark.parametrize("fields", ["v=1", 'v="text"'])
+@pytest.mark.parametrize(
+    "times",
+    [
+        range(0, 3_600 * SECOND_NS, SECOND_NS),
+        range(-SECOND_NS, 3 * SECOND_NS // 2, 10_000_123),
+        range(1_500 * SECOND_NS, 2_000 * SECOND_NS, SECOND_NS),
+        [0, 14 * 86_400 * SECOND_NS],
+    ],
+    ids=["an hour", "around a trigger", "a later part", "a fortnight"],
+)
+def test_elapsed_times_arrive_whole_although_a_batch_has_only_doubtful_ones(times, fields, monkeypatch):
+    monkeypatch.setattr(parser, "BATCH_CHARACTERS", 4_000)
+    assert [] == refused_times([("run", time) for time in times], fields)
+
+
+def test_a_rare_event_belongs_to_the_recording_around_it():
+    assert [] == refused_times([("run", 0), ("valve", 1_200 * SECOND_NS), ("run", 2_400 * SECOND_NS)])
+
+
+def test_among_present_times_a_recording_excuses_only_its_own_lines():
+    in_ms = NOW_NS // 10**6
+    recording = [("run", seconds * SECOND_NS) for seconds in (0, 1_200, 2_400)]
+    assert [in_ms] == refused_times([*recording, ("cpu", NOW_NS), ("oven", in_ms)])
+
+
+@pytest.mark.parametrize("unset_ms", [0, 946_684_800_000], ids=["1970", "2000"])
+def test_a_device_with_an_unset_clock_does_not_hide_a_forgotten_precision(unset_ms):
+    in_ms = NOW_NS // 10**6
+    assert [in_ms] == refused_times([("oven,id=1", unset_ms), ("oven,id=2", in_ms)])
+
+
+def test_a_single_elapsed_time_is_accepted_in_the_unit_that_its_refusal_names():
+    assert [1_200 * SECOND_NS] == refused_times([("run", 1_200 * SECOND_NS)])
+    assert [] == refused_times([("run", 1_200_000)], precision="ms")

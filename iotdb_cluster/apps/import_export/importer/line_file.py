@@ -3,6 +3,7 @@
 import codecs
 import re
 from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property
 from pathlib import Path
 from time import time_ns
 from typing import Any, NamedTuple
@@ -15,8 +16,9 @@ from iotdb_cluster.apps.import_export.importer.overlaps import Overlaps, Points
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.apps.import_export.importer.sources.table import UnreadableRow
 from iotdb_cluster.apps.import_export.importer.summary import PREVIEW_ROWS
-from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse
+from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, head_of, parse, recordings_in
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
+from iotdb_cluster.apps.line_protocol.recordings import Recordings
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.session import Session
@@ -128,11 +130,25 @@ class LineFile:
     def write(self, session: Session, piece: Piece) -> Outcome:
         """Write one piece. The line numbers of the outcome count within it."""
         database = self._prefix or piece.database
-        return self._writer.write(session, database, piece.data, self.layout.time_format, piece.policy)
+        return self._writer.write(
+            session, database, piece.data, self.layout.time_format, piece.policy, recordings=self._recordings
+        )
+
+    @cached_property
+    def _recordings(self) -> Recordings:
+        """The whole file is judged, because a piece may lie within the times that look mistaken."""
+        return recordings_in(lambda: (piece.data for piece in self.pieces()), self.layout.time_format, time_ns())
 
     def _batches(self) -> Iterator[tuple[Piece, Batch]]:
         for piece in self.pieces():
-            for batch in parse(piece.data, self.layout.time_format, _NO_TIME_NS, self._precision, recent_ns=time_ns()):
+            for batch in parse(
+                piece.data,
+                self.layout.time_format,
+                _NO_TIME_NS,
+                self._precision,
+                recent_ns=time_ns(),
+                recordings=self._recordings,
+            ):
                 yield piece, batch
 
     def _above(self, piece: Piece) -> str:
