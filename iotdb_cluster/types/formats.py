@@ -114,6 +114,8 @@ class Feature(Enum):
 
     LOST_FILES = FORMAT_7, "pipes from a database that has lost a data file"
 
+    SPARSE_BLOCKS = FORMAT_8, "blocks that list only their values"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description
