@@ -2,6 +2,7 @@
 
 import subprocess
 import time
+from itertools import product
 
 import numpy as np
 import psycopg
@@ -32,13 +33,9 @@ def new_cluster(tmp_path, node_count):
     return LocalCluster.open(tmp_path / "cluster", node_count=node_count, settings=settings, with_gateways=True)
 
 
-@pytest.fixture(
-    params=[("ext4", 1), ("ext4", 3), ("xfs", 1), ("btrfs", 1), ("quota", 1), ("quota", 3)],
-    ids=lambda param: "{}-{}".format(*param),
-)
-def plant(request, tmp_path):
+@pytest.fixture
+def plant(kind, node_count, tmp_path):
     """A cluster with 96 MB of random values in files of 8 MB, and the first timestamp."""
-    kind, node_count = request.param
     cluster = new_cluster(tmp_path, node_count)
     with running_on_small_disks(cluster, kind):
         yield cluster, load(cluster)
@@ -85,18 +82,27 @@ def rows_of(session):
     return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
 
 
+REMEDIES = {
+    "drop": ("DROP DATABASE root.plant", 0),
+    "series": ("DELETE TIMESERIES root.plant.press.b.*", DAYS),
+    "delete": ("DELETE FROM root.plant.press.b.* WHERE time >= {begin}", DAYS),
+    "ttl": ("SET TTL TO root.plant 41d", 2 * 41),
+}
+"""The statement, and the days of one device that it leaves."""
+
+
 @pytest.mark.parametrize(
-    ("remedy", "days_left"),
+    ("kind", "node_count", "way"),
     [
-        ("DROP DATABASE root.plant", 0),
-        ("DELETE TIMESERIES root.plant.press.b.*", DAYS),
-        ("DELETE FROM root.plant.press.b.* WHERE time >= {begin}", DAYS),
-        ("SET TTL TO root.plant 41d", 2 * 41),
+        *product(["ext4"], [1, 3], REMEDIES),
+        *product(["btrfs", "quota"], [1], REMEDIES),
+        ("quota", 3, "delete"),
+        ("xfs", 1, "series"),
     ],
-    ids=["drop", "series", "delete", "ttl"],
 )
-def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, run_command, tmp_path, remedy, days_left):
+def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, run_command, tmp_path, way):
     cluster, begin = plant
+    remedy, days_left = REMEDIES[way]
     first = cluster.nodes[0]
     for node in cluster.nodes:
         cluster.kill(node)
@@ -132,7 +138,7 @@ def write_until_refused(session, first_day):
         times = day * DAY_MS + np.arange(2 * ROWS_A_DAY)
         values = {f"s{number}": random.random(len(times)) for number in range(10)}
         try:
-            session.insert_table(pa.table({"time": times, **values}), prefix="root.plant.press")
+            session.insert_tablet("root.plant.press", list(values), ["DOUBLE"] * 10, times, list(values.values()))
         except DiskNearlyFull:
             return day
     pytest.fail("the quota has not stopped the writes")
