@@ -11,13 +11,12 @@ import tempfile
 from pathlib import Path
 from threading import Lock
 
-from iotdb_cluster.types.sizes import MIB
-
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 CANNOT_ALLOCATE = (errno.EOPNOTSUPP, errno.EINVAL)
 
+_LEAST_STEP_BYTES = 1 << 20
 _PROBE_PRECISION = 16
-"""A probe ends when it knows the free space to one part in so many, or to a megabyte."""
+"""A probe ends when it knows the free space to one part in so many, or to the least step."""
 
 
 class FreeSpace:
@@ -73,7 +72,7 @@ class FreeSpace:
                 while step:
                     if _is_granted(file.fileno(), granted_bytes, step):
                         granted_bytes += step
-                    is_precise = step <= max(MIB, granted_bytes // _PROBE_PRECISION)
+                    is_precise = step <= max(_LEAST_STEP_BYTES, granted_bytes // _PROBE_PRECISION)
                     step = 0 if is_precise else min(step // 2, wanted_bytes - granted_bytes)
         except OSError as error:
             if error.errno in CANNOT_ALLOCATE:

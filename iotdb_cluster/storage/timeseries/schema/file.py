@@ -137,7 +137,7 @@ def _runs_of_pieces(pieces: Iterable[_Piece]) -> tuple[SeriesRun, ...]:
     return tuple([SeriesRun(created, own, tuple(devices)) for created, own, devices in runs])
 
 
-def _joined_by_device(pieces: Iterable[_Piece]) -> Iterator[_Piece]:
+def _joined_by_device(pieces: Iterable[_Piece]) -> Iterator[tuple[int, str, tuple[Measurement, ...]]]:
     """Join the sorted pieces of one device that no other series lies between."""
     first, device = 0, ""
     joined: list[Measurement] = []
