@@ -236,7 +236,8 @@ class Gateway:
 
     async def _in_thread(self, handler: Handler, call: Call, *, runs_statements: bool) -> Response:
         is_compressed = "content-encoding" in call.request.headers
-        kind = kind_of_work(call.received, is_compressed=is_compressed, runs_statements=runs_statements)
+        path = call.request.scope["path"]
+        kind = kind_of_work(path, call.received, is_compressed=is_compressed, runs_statements=runs_statements)
         watcher = asyncio.create_task(_report_departure(call)) if kind is WorkKind.STATEMENT else None
         try:
             return await self.threads[kind].begin(partial(handler, call), call.request.is_disconnected)

@@ -25,9 +25,13 @@ class WorkKind(Enum):
     QUICK = auto()
     LARGE_BODY = auto()
     STATEMENT = auto()
+    PROBE = auto()
+    """A platform takes a node out of service, or restarts it, if its probe waits behind writes."""
 
 
-def kind_of_work(body: bytes, *, is_compressed: bool, runs_statements: bool) -> WorkKind:
+def kind_of_work(path: str, body: bytes, *, is_compressed: bool, runs_statements: bool) -> WorkKind:
+    if path.startswith(("/livez", "/readyz")):
+        return WorkKind.PROBE
     if runs_statements:
         is_quick = len(body) <= QUICK_STATEMENT_MAX_BYTES and _QUICK_STATEMENT.search(body)
         return WorkKind.QUICK if is_quick else WorkKind.STATEMENT

@@ -1,11 +1,15 @@
 """Slow queries over HTTP hold up neither writes nor the operator, and stop when their client leaves."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from unittest.mock import Mock
 
 import pytest
+from starlette.responses import Response
 
+from iotdb_cluster.apps.gateway.influx.calls import Collectors
 from iotdb_cluster.apps.gateway.sessions import Departure
 from iotdb_cluster.errors import Busy
 from tests.apps.gateway.rig import ROOT, gateway
@@ -41,6 +45,23 @@ def test_queries_that_fill_their_threads_hold_up_nothing_else_and_end_with_their
             assert 200 == http.get("/readyz").status
             assert 200 == http.post("/rest/v2/query", {"sql": "show queries"}).status
         wait_for(lambda: ENDLESS not in statements(http), "the query has stopped")
+
+
+def test_probes_do_not_wait_behind_writes(busy_node, monkeypatch):
+    has_begun, may_end = threading.Event(), threading.Event()
+
+    def slow_write(collectors, call):
+        has_begun.set()
+        may_end.wait(60)
+        return Response(status_code=204)
+
+    monkeypatch.setattr(Collectors, "write_v1", slow_write)
+    with gateway([busy_node.client_address], threads=1, queue_max_count=0) as http, ThreadPoolExecutor() as pool:
+        write = pool.submit(http.post, "/write", "m x=1", db="busy")
+        assert has_begun.wait(60)
+        statuses = [http.get(path).status for path in ("/ping", "/livez", "/readyz")]
+        may_end.set()
+        assert ([503, 200, 200], 204) == (statuses, write.result().status)
 
 
 def test_a_request_that_gets_no_thread_in_time_is_refused(busy_node, monkeypatch):
