@@ -9,6 +9,7 @@ from typing import Any
 
 import structlog
 
+from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.protocol.rpc.dialects import DialectDispatcher
 from iotdb_cluster.protocol.rpc.dispatch import Answer, Dispatcher
 from iotdb_cluster.protocol.rpc.frames import (
@@ -44,7 +45,7 @@ Such a call is refused, so the caller knows that it had no effect.
 
 LATE_CALL_POLL_S = 0.005
 
-STOPPING = "702 NO_LEADER: this node stops; the call had no effect"
+STOPPING = "this node stops; the call had no effect"
 NEEDS_TLS = (
     "this port requires TLS, but got plain text: give the client the cluster's authority (ca_file, --ca-file), or set "
     "peer_tls on a node"
@@ -165,15 +166,15 @@ class Connection:
             return self.dispatcher.refuse_unread(unread)
         except MessageStalled as stalled:
             log.info("message_refused", peer=self.name, why=stalled.message)
-            why = f"702 NO_LEADER: {stalled.message}; the call had no effect"
-            return Answer(self.dispatcher.refuse_connection(stalled.head, why), go_on=False)
+            error = NoLeader(f"{stalled.message}; the call had no effect")
+            return Answer(self.dispatcher.refuse_last_call(stalled.head, error), go_on=False)
         except MessageRefused as refusal:
             return self.dispatcher.refuse(refusal, self)
         if message is None:
             return None
         if self.closing:
             # This call arrived while the connection was closing. A socket that is shut down still returns such data.
-            return Answer(self.dispatcher.refuse_connection(message, STOPPING), go_on=False)
+            return Answer(self.dispatcher.refuse_last_call(message, NoLeader(STOPPING)), go_on=False)
         self._is_answering = True
         return self.dispatcher.answer(message, self)
 
@@ -186,7 +187,7 @@ class Connection:
         except (MessageRefused, BlockingIOError):
             return
         if message is not None:
-            self._refuse(messages, message, STOPPING)
+            self._send_last(messages, self.dispatcher.refuse_last_call(message, NoLeader(STOPPING)))
 
     def _refuse_first_call(self, first_bytes: bytes, why: str, ticket: Ticket) -> None:
         """Read just enough to identify the call, and refuse it."""
@@ -197,14 +198,13 @@ class Connection:
             head = messages.read() or b""
         except MessageRefused as refusal:
             head = refusal.head
-        self._refuse(messages, head, why)
+        self._send_last(messages, self.dispatcher.refuse_connection(head, why))
 
     def _refuse_http(self) -> None:
         log.info("message_refused", peer=self.name, why=NOT_HTTP)
         self._send(b"", HTTP_REFUSAL, is_last=True)
 
-    def _refuse(self, messages: Messages, call: bytes, why: str) -> None:
-        refusal = self.dispatcher.refuse_connection(call, why)
+    def _send_last(self, messages: Messages, refusal: bytes) -> None:
         self._send(messages.prefix(refusal), refusal, is_last=True)
 
     def _send(self, prefix: bytes, message: bytes, *, is_last: bool) -> None:

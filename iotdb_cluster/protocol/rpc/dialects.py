@@ -40,6 +40,12 @@ class DialectDispatcher:
         self.refuse, self.refuse_connection = self._first.refuse, self._first.refuse_connection
         self.refuse_unread = self._first.refuse_unread
 
+    def refuse_last_call(self, message: bytes, error: RequestError) -> bytes:
+        """The result of `openSession` differs between the dialects, but all clients can read an exception."""
+        if _OPEN_SESSION in message[:HEAD_BYTES]:
+            return self.refuse_connection(message, str(error))
+        return self._first.refuse_last_call(message, error)
+
     def answer(self, message: bytes, connection: Any) -> Answer:
         """Serve one call."""
         if _OPEN_SESSION not in message[:HEAD_BYTES]:

@@ -161,6 +161,7 @@ class Dispatcher:
     _answer_max_bytes: int
     _on_fault: Callable[[Fault], None]
     _metrics: Metrics
+    _is_of_2020: bool = True
 
     def __post_init__(self) -> None:
         self._durations = {method: self._metrics.calls(self._service.name, method) for method in self._service.methods}
@@ -217,13 +218,28 @@ class Dispatcher:
     def refuse_unread(self, unread: MessageNotAdmitted) -> Answer:
         """Answer a call of which only the beginning was kept, in the way in which its method reports errors."""
         head = self._codec.header_of(unread.head) or NOBODY
-        method = self._service.methods.get(head.method)
-        if method is not None:
+        if head.method in self._service.methods:
             self._refused(head.method, unread.error)
+        if (reply := self._status_reply(head, unread.error)) is not None:
+            return Answer(reply, unread.is_skipped)
+        return self._exception(head, ApplicationError.INTERNAL_ERROR, str(unread.error), go_on=unread.is_skipped)
+
+    def refuse_last_call(self, message: bytes, error: RequestError) -> bytes:
+        """The answer to a call that had no effect, after which the connection ends. Its beginning is enough.
+
+        The interfaces of 2020 promise errors in the status. Later clients go to another node only after an exception.
+        """
+        head = self._codec.header_of(message) or NOBODY
+        reply = self._status_reply(head, error) if self._is_of_2020 else None
+        return reply or self.refuse_connection(message, str(error))
+
+    def _status_reply(self, head: Header, error: RequestError) -> bytes | None:
+        """None if the method has no status in its result."""
+        method = self._service.methods.get(head.method)
         if method is None or method.refused is None or head.kind is not MessageKind.CALL:
-            return self._exception(head, ApplicationError.INTERNAL_ERROR, str(unread.error), go_on=unread.is_skipped)
+            return None
         call = Call(head.method, (), head.seqid, head.protocol, False, self._service.name)
-        return Answer(self._codec.encode_reply(call, method.refused(unread.error)), unread.is_skipped)
+        return self._codec.encode_reply(call, method.refused(error))
 
     def refuse_connection(self, message: bytes, why: str) -> bytes:
         """The answer to a call on a connection that is not served. The beginning of the call is enough."""

@@ -81,7 +81,9 @@ class ThriftServer:
         self._admission = admission or Admission()
         served = {ClientProtocol.V2020: (service, codec), **(dialects or {})}
         dispatchers = {
-            dialect: Dispatcher(*each, clock, limits.frame_max_bytes, on_fault, metrics or Metrics())
+            dialect: Dispatcher(
+                *each, clock, limits.frame_max_bytes, on_fault, metrics or Metrics(), dialect is ClientProtocol.V2020
+            )
             for dialect, each in served.items()
         }
         self._dispatcher = DialectDispatcher(codec, dispatchers) if dialects else dispatchers[ClientProtocol.V2020]
