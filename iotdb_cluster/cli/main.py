@@ -10,6 +10,7 @@ import typer
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.cli.subcommands import Subcommands
 from iotdb_cluster.errors import ClusterError, MalformedInput, NodeEnded, PathIllegal, ValueRefused
+from iotdb_cluster.system.init_process import run_under_init
 
 app = typer.Typer(
     name="iotdb-cluster",
@@ -48,6 +49,7 @@ def _widen_ascii_output() -> None:
 
 def main() -> None:
     """Run the command line. An error is one line on standard error and exit status 1."""
+    run_under_init()
     _widen_ascii_output()
     try:
         app()

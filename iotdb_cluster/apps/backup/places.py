@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import tempfile
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -12,6 +11,7 @@ from uuid import uuid4
 
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk
+from iotdb_cluster.system.temporary_files import temporary_directory
 
 _COPY_BYTES = 8 << 20
 _RENAME_MAX_BYTES = 5 << 30
@@ -221,7 +221,7 @@ def _keep_from_others(path: Path) -> None:
 @contextmanager
 def scratch_disk() -> Iterator[RealDisk]:
     """A temporary directory that only this user can read."""
-    with tempfile.TemporaryDirectory(prefix="iotdb-cluster-") as name, closing(RealDisk(Path(name))) as disk:
+    with temporary_directory("iotdb-cluster-") as name, closing(RealDisk(Path(name))) as disk:
         yield disk
 
 

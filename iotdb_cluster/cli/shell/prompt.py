@@ -18,6 +18,7 @@ from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.sql.rules import RULES
 
 HISTORY_VARIABLE = "IOTDB_HISTORY"
+HISTORY_FILE = "~/.iotdb_cluster_history"
 _MAY_HAVE_PASSWORD = re.compile(r"\b(?:CREATE|ALTER)\s+USER\b|\b(?:USER|PASSWORD)\b.*['\"]", re.IGNORECASE | re.DOTALL)
 """Also finds statements with a typing error."""
 
@@ -95,7 +96,10 @@ def ask_to_confirm(message: str) -> bool:
 
 
 def _history(console: Console) -> History:
-    file = Path(os.environ.get(HISTORY_VARIABLE) or Path.home() / ".iotdb_cluster_history")
+    file = Path(os.environ.get(HISTORY_VARIABLE) or os.path.expanduser(HISTORY_FILE))
+    if str(file) == HISTORY_FILE:
+        console.print(f"no history is saved: this user has no home directory; {HISTORY_VARIABLE} names a file")
+        return InMemoryHistory()
     try:
         return _PrivateHistory(file)
     except OSError as error:

@@ -6,7 +6,6 @@ import selectors
 import signal
 import subprocess
 import sys
-import tempfile
 from collections.abc import Generator, Iterator
 from contextlib import suppress
 from typing import IO
@@ -15,6 +14,7 @@ import structlog
 
 from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
 from iotdb_cluster.system.machine_memory import read_memory
+from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.child_environment import child_environment
 
 log = structlog.get_logger()
@@ -33,7 +33,7 @@ _REMEDY = "split the file, or run iotdb-cluster import"
 def events_of(task: ImportTask) -> Generator[Event, None, None]:
     """Run a task, and give its progress and then its outcome. Closing the generator kills the process."""
     with (
-        tempfile.TemporaryDirectory(prefix="iotdb-import-") as directory,
+        temporary_directory("iotdb-import-") as directory,
         subprocess.Popen(
             [*COMMAND, directory],
             env={**child_environment(os.environ), **LEAN_LIBRARIES, "TMPDIR": directory},

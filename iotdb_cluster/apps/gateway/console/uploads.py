@@ -14,6 +14,7 @@ from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
 from iotdb_cluster.errors import Busy
+from iotdb_cluster.system.temporary_files import temporary_root
 from iotdb_cluster.types.sizes import MIB
 
 PIECE_BYTES = 4 * MIB
@@ -66,7 +67,12 @@ class Uploads:
 
     def _check_room(self, user: str, size: int, user_max_bytes: int) -> None:
         """One user gets at most half of the space, so that the others can still upload."""
-        free_bytes = shutil.disk_usage(tempfile.gettempdir()).free
+        try:
+            free_bytes = shutil.disk_usage(temporary_root()).free
+        except OSError as error:
+            raise HttpRefused(
+                HTTPStatus.INSUFFICIENT_STORAGE, f"the gateway takes no uploads: {error.strerror}"
+            ) from error
         total_limit = min(2 * user_max_bytes, free_bytes // FREE_SPACE_PARTS)
         user_limit = total_limit // 2
         if size > user_limit:
@@ -91,7 +97,7 @@ class Uploads:
             try:
                 upload.received = max(upload.received, offset + os.pwrite(upload.file.fileno(), piece, offset))
             except OSError as error:
-                text = f"cannot write to {tempfile.gettempdir()}: {error.strerror}; TMPDIR names another directory"
+                text = f"cannot write to {temporary_root()}: {error.strerror}; TMPDIR names another directory"
                 raise HttpRefused(HTTPStatus.INSUFFICIENT_STORAGE, text) from error
             return JSONResponse({"received": upload.received})
 

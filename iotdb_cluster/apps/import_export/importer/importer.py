@@ -1,6 +1,5 @@
 """The first step of an import: read all files, find their layouts, and refuse what is in doubt. Nothing is written."""
 
-import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -23,6 +22,7 @@ from iotdb_cluster.apps.import_export.importer.survey import Survey
 from iotdb_cluster.apps.import_export.importer.time_formats import find_times, is_descending
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError, ValueRefused
+from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import normalised
 
@@ -110,7 +110,7 @@ def open_import(
     `zone` is for local times, unless the options or the file name one. Without a `session`, no series exists and times
     are milliseconds. With `skip_bad`, rows that cannot be read are left out instead of refused.
     """
-    with tempfile.TemporaryDirectory(prefix="iotdb-import-") as directory:
+    with temporary_directory("iotdb-import-") as directory:
         job = ImportJob(Path(directory))
         spool = Spool(job.directory, unpacked_max_bytes, lambda done: on_progress(Progress(done, 0)))
         planner = _Planner(job, session, on_progress, skip_bad=skip_bad)

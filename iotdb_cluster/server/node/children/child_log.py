@@ -1,14 +1,15 @@
-"""Copies the log of a process beside the node into its file, and its warnings and errors into systemd's journal."""
+"""Copies the log of a process beside the node into its file, and its warnings and errors to standard error."""
 
 import json
 import logging
+import sys
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO
 
 from iotdb_cluster.server.node.host.logging import RotatingLog
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.journald import with_priority
+from iotdb_cluster.system.journald import is_journal, with_priority
 
 LINE_MAX_BYTES = 64 * 1024
 
@@ -18,7 +19,12 @@ class _ChildLog(RotatingLog):
         """A full disk loses lines. A traceback for each of them would only flood the node's own log."""
 
 
-def copy_log(pipe: IO[bytes], path: Path, settings: Settings, journal: IO[str] | None, process: str) -> None:
+def collected_stream(settings: Settings) -> IO[str] | None:
+    """Standard error, if the user looks for problems there: it has the node's own log, or it is systemd's journal."""
+    return sys.stderr if not settings.log_file or is_journal(sys.stderr) else None
+
+
+def copy_log(pipe: IO[bytes], path: Path, settings: Settings, warnings: IO[str] | None, process: str) -> None:
     """Run until the pipe ends. A full disk must not stop the process that writes the lines."""
     with suppress(OSError):
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -26,16 +32,16 @@ def copy_log(pipe: IO[bytes], path: Path, settings: Settings, journal: IO[str] |
         while data := pipe.readline(LINE_MAX_BYTES):
             line = data.decode(errors="replace").rstrip("\n")
             file.emit(logging.makeLogRecord({"msg": line}))
-            if journal is not None:
-                _copy_warning(line, journal, process)
+            if warnings is not None:
+                _copy_warning(line, warnings, process)
 
 
-def _copy_warning(line: str, journal: IO[str], process: str) -> None:
+def _copy_warning(line: str, stream: IO[str], process: str) -> None:
     level, text = _entry(line, process)
     if level >= logging.WARNING:
         with suppress(OSError):
-            journal.write(with_priority(text, level) + "\n")
-            journal.flush()
+            stream.write((with_priority(text, level) if is_journal(stream) else text) + "\n")
+            stream.flush()
 
 
 def _entry(line: str, process: str) -> tuple[int, str]:

@@ -1,18 +1,19 @@
 """Runs a process beside the node, and starts it again when it exits."""
 
 import os
+import shutil
 import subprocess
-import sys
 import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from iotdb_cluster.server.node.children.child_log import copy_log
+from iotdb_cluster.server.node.children.child_log import collected_stream, copy_log
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.system.journald import is_journal
+from iotdb_cluster.system.temporary_files import temporary_root
 from iotdb_cluster.types.child_environment import child_environment
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.report import ProcessReport
@@ -133,7 +134,7 @@ class Supervisor(ABC):
 
     def _run(self, launch: Launch, key: str) -> bool:
         """Run the process until it exits. True if it has served."""
-        inherited = child_environment(os.environ, also=launch.inherited_names)
+        inherited = child_environment(os.environ, also=launch.inherited_names) | self._temporary_place()
         with self._guard:
             if self._end.is_set():
                 return False
@@ -147,8 +148,7 @@ class Supervisor(ABC):
                 pass_fds=launch.descriptors,
                 start_new_session=True,
             )
-            journal = sys.stderr if is_journal(sys.stderr) else None
-            arguments = (process.stderr, self._log_path, self._settings, journal, self._name)
+            arguments = (process.stderr, self._log_path, self._settings, collected_stream(self._settings), self._name)
             self._log_copier = threading.Thread(target=copy_log, args=arguments, name=f"{self._name}_log", daemon=True)
             self._log_copier.start()
         assert process.stdin is not None and process.stdout is not None
@@ -163,6 +163,17 @@ class Supervisor(ABC):
             self._history.note_exit(status, time.monotonic(), has_served=bool(line))
             self._on_exit(status, has_served=bool(line))
         return bool(line)
+
+    def _temporary_place(self) -> dict[str, str]:
+        """On a machine without a temporary directory, the process gets an empty one in the data directory."""
+        with suppress(FileNotFoundError):
+            temporary_root()
+            return {}
+        directory = Path(self._settings.data_dir, f"{self._name}.tmp")
+        shutil.rmtree(directory, ignore_errors=True)
+        with suppress(OSError):  # The process reports the lack when it needs the directory.
+            directory.mkdir(mode=0o700)
+        return {"TMPDIR": str(directory)}
 
     def _wait_for_last_lines(self) -> None:
         if self._log_copier is not None:

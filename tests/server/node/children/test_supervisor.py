@@ -1,6 +1,7 @@
 """A process beside the node that keeps failing shows in the node's report, and its log has a limit."""
 
 import sys
+import tempfile
 
 import pytest
 
@@ -61,3 +62,34 @@ def test_the_log_rotates_while_the_process_runs(tmp_path, monkeypatch, kept):
     finally:
         gateway.stop(60)
     assert [True] * (1 + kept) == [file.stat().st_size <= 2**20 for file in (tmp_path / "log").iterdir()]
+
+
+def run_once(settings, program, monkeypatch):
+    """The line that the program prints as the gateway."""
+    lines = []
+    gateway = GatewaySupervisor(settings, lines.append)
+    monkeypatch.setattr(gateway, "_next_launch", lambda: Launch([sys.executable, "-S", "-u", "-c", program]))
+    gateway.start("the key of this run")
+    try:
+        wait_for(lambda: lines, "the process serves")
+    finally:
+        gateway.stop(60)
+    gateway._log_copier.join(60)
+    return lines[0]
+
+
+@pytest.mark.parametrize(("log_file", "is_copied"), [("", True), ("log/node.log", False)])
+def test_errors_reach_the_log_of_a_container(tmp_path, monkeypatch, capsys, log_file, is_copied):
+    program = "import sys; print('Traceback', file=sys.stderr); print('serves'); input()"
+    run_once(Settings(data_dir=str(tmp_path), log_file=log_file), program, monkeypatch)
+    assert is_copied == ('{"output": "Traceback", "process": "gateway"}' in capsys.readouterr().err.splitlines())
+
+
+def test_without_a_temporary_directory_the_process_gets_one_in_the_data_directory(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", None)
+    monkeypatch.setattr(tempfile, "_candidate_tempdir_list", list)
+    (tmp_path / "gateway.tmp").mkdir()
+    (tmp_path / "gateway.tmp" / "upload before a crash").touch()
+    program = "import tempfile; print(tempfile.gettempdir()); input()"
+    assert str(tmp_path / "gateway.tmp") == run_once(Settings(data_dir=str(tmp_path)), program, monkeypatch)
+    assert [] == list((tmp_path / "gateway.tmp").iterdir())
