@@ -7,7 +7,8 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from iotdb_cluster.cli.options import MetaOption, TimeoutOption, say
+from iotdb_cluster.cli.local.wanted_states import already_removed
+from iotdb_cluster.cli.options import IfNeededOption, MetaOption, TimeoutOption, say
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
 from iotdb_cluster.client.admin.calls import MetaClient
@@ -58,11 +59,12 @@ def remove(
         int | None, typer.Option(metavar="N", help="Which node, if a dead one and a new one have the same address.")
     ] = None,
     timeout_s: TimeoutOption = 3_600.0,
+    if_needed: IfNeededOption = False,
 ) -> None:
     """Remove a node from the cluster.
 
     The exit status is 0 if the node is gone, 1 if the cluster rejects the removal, and 3 if it continues in the
-    background.
+    background. A node that was removed before gives 1, or 0 with --if-needed. An unknown address always gives 1.
 
     \b
     Example:
@@ -70,6 +72,9 @@ def remove(
     """
     target = None if identifier is None else NodeId(identifier)
     asked = meta_node(meta)
+    if if_needed and (done := already_removed(asked, address_of(node), target)):
+        say(done)
+        return
     cluster = ask_cluster(asked)
     warn_without_quorum(asked)
     removal = Removal(address_of(node), cluster.live_addresses, say, target)

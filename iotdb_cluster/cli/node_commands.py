@@ -17,7 +17,14 @@ from iotdb_cluster.cli.local.new_configuration import write_configurations
 from iotdb_cluster.cli.local.running_clusters import check_ports
 from iotdb_cluster.cli.local.single_node import conf_to_start, configured_among
 from iotdb_cluster.cli.local.stop_node import stop_node
-from iotdb_cluster.cli.options import ConfOption, TimeoutOption, say
+from iotdb_cluster.cli.local.wanted_states import (
+    UNCHANGED,
+    already_initialised,
+    already_installed,
+    already_started,
+    already_stopped,
+)
+from iotdb_cluster.cli.options import ConfOption, IfNeededOption, TimeoutOption, say
 from iotdb_cluster.cli.target import CONF_DIRECTORIES
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
@@ -68,6 +75,7 @@ def init(
         Path | None,
         typer.Option(metavar="DIR", show_default="authority, with --tls", help="Issue the certificates from DIR."),
     ] = None,
+    if_needed: IfNeededOption = False,
 ) -> None:
     """Write the configuration for one machine or several.
 
@@ -87,28 +95,31 @@ def init(
       iotdb-cluster init 10.0.0.4 --join --authority authority
     """
     authority = authority or (directory / "authority" if tls else None)
-    if join:
+    if join and password is not None:
+        raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
+    if join and installs:
+        raise CommandRefused("--install is for a new cluster: pass --systemd, and run 'install' on the new machine")
+    if conf is not None and not join:
+        raise CommandRefused("-c names the existing node for --join; to choose where init writes, pass --dir")
+    existing = (conf or _existing_conf()) if join else None
+    installation = Installation() if installs else None
+    systemd = systemd or installs
+    hosts = hosts or []
+    if if_needed:
+        has_tls = authority is not None
+        _exit_if_done(
+            already_initialised(
+                directory, hosts, password, systemd=systemd, has_tls=has_tls, installation=installation, joined=existing
+            )
+        )
+    if existing is not None:
         # Imported here, because it loads numpy and Arrow, which other commands need not wait for.
         from iotdb_cluster.cli.local.joining_configuration import write_joining_configurations
 
-        if password is not None:
-            raise CommandRefused("--password has no effect with --join: the cluster keeps its passwords")
-        if installs:
-            raise CommandRefused("--install is for a new cluster: pass --systemd, and run 'install' on the new machine")
-        existing = conf or _existing_conf()
-        lines = write_joining_configurations(
-            existing, directory, hosts or [], systemd=systemd, authority_directory=authority
-        )
-    elif conf is not None:
-        raise CommandRefused("-c names the existing node for --join; to choose where init writes, pass --dir")
+        lines = write_joining_configurations(existing, directory, hosts, systemd=systemd, authority_directory=authority)
     else:
         lines = write_configurations(
-            directory,
-            hosts or [],
-            password,
-            systemd=systemd or installs,
-            authority_directory=authority,
-            installation=Installation() if installs else None,
+            directory, hosts, password, systemd=systemd, authority_directory=authority, installation=installation
         )
         single = next(filter(_has_started, configured_among()), None)
         if hosts and single is not None:
@@ -123,6 +134,7 @@ def install(
     directory: Annotated[
         Path | None, typer.Argument(metavar="DIR", help="This machine's directory, as 'init' has written it.")
     ] = None,
+    if_needed: IfNeededOption = False,
 ) -> None:
     """Install a node as a systemd service of this machine.
 
@@ -133,6 +145,10 @@ def install(
     Example:
       iotdb-cluster install 10.0.0.2
     """
+    if if_needed and directory is not None:
+        _exit_if_done(already_installed(Installation(), directory))
+    elif if_needed and Installation().has_units and Installation().conf.exists():
+        _exit_if_done(f"{UNCHANGED}: the user and the units are installed")
     if directory is None:
         say("\n".join(Installation().add_units()) or "the Debian package has installed the user and the units")
     else:
@@ -197,7 +213,12 @@ def cert(
         say(authority.issue(directory / f"client-{name}", client=name, days=days))
 
 
-def start(conf: AnyConfOption = None, single: SingleOption = False, background: BackgroundOption = False) -> None:
+def start(
+    conf: AnyConfOption = None,
+    single: SingleOption = False,
+    background: BackgroundOption = False,
+    if_needed: IfNeededOption = False,
+) -> None:
     """Start a node. The first start bootstraps the cluster.
 
     Each setting has a variable, such as IOTDB_LOCAL_IP. With IOTDB_DATA_DIR, the node needs no file.
@@ -211,18 +232,25 @@ def start(conf: AnyConfOption = None, single: SingleOption = False, background: 
       iotdb-cluster start -c /etc/iotdb-cluster
     """
     _check_one_of(conf, single)
+    if if_needed and not background:
+        raise CommandRefused("--if-needed needs -d: in the foreground, this command is the node")
     conf = conf or conf_to_start(single=single)
+    if if_needed:
+        _exit_if_done(already_started(BackgroundNode(conf, say)))
     check_ports(conf)
     if not background:
         _replace_process("iotdb_cluster", "-s", "--show-address", "-c", str(conf))
     raise typer.Exit(BackgroundNode(conf, say).start(show_address=True))
 
 
-def stop(conf: AnyConfOption = None, single: SingleOption = False) -> None:
+def stop(conf: AnyConfOption = None, single: SingleOption = False, if_needed: IfNeededOption = False) -> None:
     """Stop a node on this machine, and wait until it exits."""
     _check_one_of(conf, single)
     usual = [] if single else [CONFIGURED]
-    say(stop_node([conf] if conf else configured_among(*usual)))
+    confs = [conf] if conf else configured_among(*usual)
+    if if_needed:
+        _exit_if_done(already_stopped(confs))
+    say(stop_node(confs))
 
 
 def restart(
@@ -370,6 +398,12 @@ def examples(
 def secret() -> None:
     """Print a new value for cluster_secret."""
     say(new_secret())
+
+
+def _exit_if_done(line: str | None) -> None:
+    if line is not None:
+        say(line)
+        raise typer.Exit
 
 
 def _check_one_of(conf: Path | None, single: bool) -> None:

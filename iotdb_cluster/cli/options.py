@@ -21,6 +21,9 @@ def or_from_file(context: typer.Context, option: typer.CallbackParam, value: str
 
 ConfOption = Annotated[Path, typer.Option("-c", "--conf", metavar="CONF_DIR", help="Configuration directory.")]
 TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.")]
+IfNeededOption = Annotated[
+    bool, typer.Option("--if-needed", help="Exit with status 0 if the wanted state holds already.")
+]
 WHICH = "the running local cluster, or this machine"
 ANY_NODE = "Any node. Of several, repeated or with commas, one that responds is used."
 MetaOption = Annotated[

@@ -14,7 +14,7 @@ from iotdb_cluster.cli.local.single_node import configured_among
 from iotdb_cluster.cli.options import complain
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum
 from iotdb_cluster.client.admin.health.cluster_checks import WAY_OUT
-from iotdb_cluster.client.admin.status import first_responding
+from iotdb_cluster.client.admin.status import first_responding, meta_port_behind
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address, parse_address, parse_addresses
 from iotdb_cluster.client.connections.statuses import had_no_effect
@@ -126,16 +126,16 @@ def client_nodes(node: Sequence[str] | None) -> list[Address]:
 
 
 def meta_node(meta: Sequence[str] | None) -> Address:
-    """The meta port of the same node. Without an option or IOTDB_META, IOTDB_NODE names the machines.
+    """The meta port of the same node. Without an option or IOTDB_META, that is a node of IOTDB_NODE.
 
     Of several addresses, one that responds is chosen; raises `CommandRefused` if there is none.
     """
     _, local = _this_machine()
-    named = addresses_of(meta) if meta else []
-    if not named and (nodes := os.environ.get("IOTDB_NODE", "").split()):
-        named = list(dict.fromkeys((host, Settings().local_meta_port) for host, _ in addresses_of(nodes)))
-    if named:
+    if meta:
+        named = addresses_of(meta)
         return named[0] if len(named) == 1 else first_responding(named)
+    if nodes := os.environ.get("IOTDB_NODE", "").split():
+        return meta_port_behind(addresses_of(nodes))
     if local:
         return local[0].ip, local[0].meta_port
     try:

@@ -358,6 +358,8 @@ class Report:
     """That setting of each member that has one, according to the meta log."""
     successors: dict[NodeId, NodeId] = field(default_factory=dict)
     """The members that are being replaced, each with its new node."""
+    removed_members: tuple[Node, ...] = ()
+    """The removed nodes that this one has known as members. Empty before 0.7."""
     failing_processes: tuple[ProcessReport, ...] = ()
     pipes: tuple[PipeReport, ...] = ()
     overload_refusals: int = 0

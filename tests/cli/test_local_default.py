@@ -76,9 +76,6 @@ def test_what_is_said_comes_first(tmp_path: Path, held: ExitStack, monkeypatch: 
     cluster_in(tmp_path / "c", held, alive=3)
     assert [("h", 1)] == client_nodes(["h:1"])
     assert ("h", 2) == meta_node(["h:2"])
-    # Who names a node for clients means its machine for operators, too.
-    monkeypatch.setenv("IOTDB_NODE", "10.0.0.1:55560")
-    assert ("10.0.0.1", 9003) == meta_node(None)
     with pytest.raises(CommandRefused, match="is not an address"):
         meta_node(["h"])
 

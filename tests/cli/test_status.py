@@ -13,7 +13,7 @@ from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, addresses_of, meta_node
 from iotdb_cluster.client.admin import status as admin
 from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
-from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated
+from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated, Unreachable
 from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report
 from tests.client.reports import NODES, at, blind, group, healthy, report
@@ -109,8 +109,42 @@ def test_of_several_meta_ports_one_that_knows_its_cluster_is_preferred(answers, 
     assert ("b", 9002) == meta_node(["a:9001,b:9002", "c:9003"])
     answers[9003] = healthy(3)
     assert ("c", 9003) == meta_node(["a:9001,b:9002", "c:9003"])
-    monkeypatch.setenv("IOTDB_NODE", "d:55560, e:55560")
-    assert ("d", 9003) == meta_node(None)
+
+
+@pytest.fixture
+def client_ports(monkeypatch):
+    """The reports of the nodes that respond to clients, by port."""
+    reports = {}
+
+    def ask_health(at, **_):
+        if at[1] not in reports:
+            raise Unreachable("connection refused")
+        return reports[at[1]]
+
+    monkeypatch.setattr(admin, "ask_health", ask_health)
+    return reports
+
+
+def test_the_node_of_iotdb_node_names_its_meta_port(answers, client_ports, monkeypatch):
+    answers[9003] = dataclasses.replace(healthy(3), cluster_id="another")
+    answers[9001] = client_ports[23000] = healthy(1)
+    monkeypatch.setenv("IOTDB_NODE", "down:55560, host:23000")
+    assert ("host", 9001) == meta_node(None)
+
+
+def test_no_meta_port_is_guessed_for_a_silent_node(answers, client_ports, monkeypatch):
+    answers[9003] = healthy(3)
+    monkeypatch.setenv("IOTDB_NODE", "host:23000")
+    with pytest.raises(CommandRefused, match="host:23000 of IOTDB_NODE does not name its meta port.*IOTDB_META"):
+        meta_node(None)
+
+
+def test_a_forwarded_client_port_does_not_lead_to_another_cluster(answers, client_ports, monkeypatch):
+    client_ports[23000] = healthy(3)
+    answers[9003] = dataclasses.replace(healthy(3), cluster_id="another")
+    monkeypatch.setenv("IOTDB_NODE", "host:23000")
+    with pytest.raises(CommandRefused, match="host:9003 is another node than host:23000"):
+        meta_node(None)
 
 
 def test_addresses_are_repeated_or_have_commas():

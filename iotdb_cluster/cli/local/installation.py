@@ -32,13 +32,17 @@ class Installation:
     def __init__(self) -> None:
         self._root = Path(os.environ.get(ROOT_VARIABLE) or "/")
         self._is_real = self._root == Path("/")
-        self._conf = self._placed(SERVICE_CONF)
+        self.conf = self._placed(SERVICE_CONF)
         if self._is_real and os.geteuid() != 0:
             raise CommandRefused(f"only root can install a service in {SERVICE_CONF}: run this command with sudo")
 
+    @property
+    def has_units(self) -> bool:
+        return runs_from_package() or all((self._placed(UNIT_DIRECTORY) / name).exists() for name in UNITS)
+
     def check(self, settings: Settings) -> None:
         """Raise `CommandRefused` unless this machine can get a node with these settings."""
-        if existing := files_in(self._conf):
+        if existing := files_in(self.conf):
             raise CommandRefused(f"{existing[0]} exists already, so this machine has a node: edit that file instead")
         if not Path(settings.data_dir).is_absolute():
             raise CommandRefused(
@@ -61,15 +65,15 @@ class Installation:
         lines = self.add_units()
         for file in sorted(source.rglob("*")):
             if file.is_file() and file != configuration.file:
-                self._copy(file, self._conf / file.relative_to(source))
+                self._copy(file, self.conf / file.relative_to(source))
         # This file comes last, so an interrupted installation can be repeated.
-        self._copy(configuration.file, self._conf / configuration.file.name)
-        return [*lines, f"installed the node {configuration.settings.local_ip} in {self._conf}"]
+        self._copy(configuration.file, self.conf / configuration.file.name)
+        return [*lines, f"installed the node {configuration.settings.local_ip} in {self.conf}"]
 
     def add_units(self) -> list[str]:
         """Add the user and the units, unless the Debian package has brought them. Returns what to tell the user."""
         lines = self._add_user() if self._is_real else []
-        _make_public_directory(self._conf)
+        _make_public_directory(self.conf)
         if runs_from_package():
             return lines
         for name in UNITS:

@@ -1,7 +1,6 @@
 """Writes the configuration of a new node or cluster: `iotdb-cluster init`."""
 
 import secrets
-import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,6 +14,7 @@ from iotdb_cluster.server.node.configuration.config import YAML_NAME, files_in
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from iotdb_cluster.settings import SeedNode, Settings, new_secret, seed_nodes_text
 from iotdb_cluster.system.new_files import write_file
+from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.identity import address_text, is_host_name
 from iotdb_cluster.types.zones import zone_fault, zone_of
 
@@ -61,7 +61,7 @@ def write_configurations(
     for home, values in nodes.items():
         lines += write_directory(home, values, authority, systemd=systemd)
     if installation is not None:
-        with tempfile.TemporaryDirectory() as staging:
+        with temporary_directory("iotdb-cluster-") as staging:
             write_directory(Path(staging), own, authority, systemd=False)
             lines += installation.add_node(Path(staging))
     if hosts and password is None:
@@ -115,9 +115,15 @@ def write_directory(
     return lines
 
 
+def seeds_of(hosts: Sequence[str]) -> list[SeedNode]:
+    """The seed nodes of a new cluster on these hosts, or on loopback."""
+    default = Settings()
+    return [SeedNode(host, default.local_meta_port, default.local_data_port) for host in hosts or [default.local_ip]]
+
+
 def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: bool) -> dict[str, Any]:
     default = Settings()
-    seeds = [SeedNode(host, default.local_meta_port, default.local_data_port) for host in hosts or [default.local_ip]]
+    seeds = seeds_of(hosts)
     values: dict[str, Any] = {
         "seed_nodes": seed_nodes_text(seeds),
         "replica_num": min(default.replica_num, len(seeds)),

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from iotdb_cluster.client.admin.calls import ask_quorum, ask_report, refusal_at
+from iotdb_cluster.client.admin.calls import ask_health, ask_quorum, ask_report, refusal_at
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
@@ -13,7 +13,7 @@ from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey, take_s
 from iotdb_cluster.client.admin.health.zone_checks import survives_zone_loss, verdict
 from iotdb_cluster.client.admin.health.zone_verdict import zones_in
 from iotdb_cluster.client.connections.failover import Address
-from iotdb_cluster.errors import CommandRefused, NotAuthenticated
+from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
 from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, group_name
 from iotdb_cluster.types.wording import counted
@@ -156,6 +156,21 @@ def ask_cluster(address: Address) -> ClusterStatus:
     return status_of(_survey_through(address, {}))
 
 
+def is_removed(address: Address, target: Address, identifier: NodeId | None) -> bool:
+    """True if the cluster of the node at `address` has had such a member, and has none now.
+
+    False without a majority, because the reports could then be outdated. Raises `CommandRefused` like `ask_cluster`.
+    """
+
+    def is_among(nodes: Sequence[Node]) -> bool:
+        return any(node.meta_address == target and identifier in (None, node.identifier) for node in nodes)
+
+    has_majority = ask_quorum(address) is not None
+    survey = _survey_through(address, {})
+    was_member = any(is_among(report.removed_members) for report in survey.reports.values())
+    return has_majority and was_member and not is_among(survey.members)
+
+
 def examine_cluster(address: Address) -> ClusterStatus:
     """Like `ask_cluster`, but with the quorum, and with the problems that show only over time.
 
@@ -185,6 +200,45 @@ def first_responding(addresses: Sequence[Address]) -> Address:
     if not blind:
         raise CommandRefused("; ".join(dict.fromkeys(reasons)))
     return blind[0]
+
+
+def meta_port_behind(client_ports: Sequence[Address]) -> Address:
+    """The meta port of one of these nodes, preferably of one that knows its cluster. Raises `CommandRefused`.
+
+    No port is guessed, because a host may run several clusters.
+    """
+    blind, reasons = [], []
+    for client_port in client_ports:
+        try:
+            health = ask_health(client_port, confirm=False, timeout_ms=ANSWER_TIMEOUT_MS)
+            address = _meta_port_of(health, client_port)
+        except RequestError as error:
+            reasons.append(f"{address_text(client_port)} of IOTDB_NODE does not name its meta port: {error.message}")
+        except CommandRefused as refusal:
+            reasons.append(str(refusal))
+        else:
+            if not health.blind:
+                return address
+            blind.append(address)
+    if not blind:
+        reason = "; ".join(dict.fromkeys(reasons))
+        raise CommandRefused(reason if "IOTDB_META" in reason else f"{reason}; --meta or IOTDB_META names a meta port")
+    return blind[0]
+
+
+def _meta_port_of(health: Report, client_port: Address) -> Address:
+    """Behind a forwarded port, the number that a node names may lead to another node. So its identity is compared."""
+    node, reasons = health.node, []
+    for address in dict.fromkeys([(client_port[0], node.meta_port), node.meta_address]):
+        try:
+            report = _required_report(address)
+        except CommandRefused as refusal:
+            reasons.append(str(refusal))
+            continue
+        if report.node == node and health.cluster_id in (None, report.cluster_id):
+            return address
+        reasons.append(f"{address_text(address)} is another node than {address_text(client_port)} of IOTDB_NODE")
+    raise CommandRefused(reasons[0])
 
 
 def _required_report(address: Address) -> Report:

@@ -7,6 +7,7 @@ import structlog
 
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.protocol.network.local_node import MEMBERS_FILE, members_text
+from iotdb_cluster.server.node.seen_members import SeenMembers
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.identity import Node
 
@@ -16,7 +17,7 @@ POLL_S = 1.0
 RETRY_S = 60.0
 
 
-def keep_members_file(data_dir: Path, cluster: ClusterView, is_stopping: threading.Event) -> None:
+def keep_members_file(data_dir: Path, cluster: ClusterView, seen: SeenMembers, is_stopping: threading.Event) -> None:
     """Runs in a thread of its own until the node stops."""
     written: tuple[Node, ...] = ()
     while not is_stopping.wait(POLL_S):
@@ -27,6 +28,7 @@ def keep_members_file(data_dir: Path, cluster: ClusterView, is_stopping: threadi
         if members == written:
             continue
         try:
+            seen.note(members)
             write_file(data_dir / MEMBERS_FILE, f"{members_text(members)}\n".encode())
         except OSError as error:
             log.warning("members_file_not_written", why=str(error))

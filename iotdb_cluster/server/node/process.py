@@ -39,6 +39,7 @@ from iotdb_cluster.server.node.host.systemd import notify, send_watchdog_message
 from iotdb_cluster.server.node.members_file import keep_members_file
 from iotdb_cluster.server.node.peers.peer_connection import Connector
 from iotdb_cluster.server.node.peers.transport import PeerTransport
+from iotdb_cluster.server.node.seen_members import SeenMembers
 from iotdb_cluster.server.node.threads import Background, Shutdown, Turns
 from iotdb_cluster.server.requests.clients import Clients
 from iotdb_cluster.server.requests.statements.running_queries import port_queries
@@ -117,6 +118,7 @@ class NodeProcess:
         self._background = Background(self._end.fault, return_freed_memory)
         self._node: ClusterNode = self._new_node(draw)
         self._node.introductions.replaces = replaces
+        self._seen = SeenMembers(Path(settings.data_dir))
         self._attach_machine()
         self._sql_link = SqlProcessLink()
         self._servers = self._bind(codec)
@@ -181,6 +183,7 @@ class NodeProcess:
         context.admission.is_flush_behind = self._is_flush_behind
         keeper = BallastKeeper(context, self._node.groups, self._disk.ballast)
         context.runtime.after_turns(keeper.after_turn)
+        self._node.introductions.seen_members = lambda: self._seen.nodes
         self._node.failing_processes = self._failing_processes
         self._node.watch_name = lambda name: host_name(name).watch()
 
@@ -256,7 +259,7 @@ class NodeProcess:
         ).start()
         threading.Thread(
             target=keep_members_file,
-            args=(Path(self._settings.data_dir), self._node.cluster, self._is_stopping),
+            args=(Path(self._settings.data_dir), self._node.cluster, self._seen, self._is_stopping),
             name="members",
             daemon=True,
         ).start()

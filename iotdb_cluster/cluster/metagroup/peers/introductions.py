@@ -47,6 +47,8 @@ class Introductions:
         """The members at whose address another cluster responded last, with its id. Replaced, not changed."""
         self.replaces: NodeId | None = None
         """The member whose place this node takes when it joins."""
+        self.seen_members: Callable[[], Sequence[Node]] = tuple
+        """Returns the nodes that this one has ever known as members."""
         self.pg_port = 0
         """The port for standard SQL, once the node has bound it."""
         self.rpc_port = settings.rpc_port

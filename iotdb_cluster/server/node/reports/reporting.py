@@ -134,6 +134,7 @@ def _with_peers(report: Report, state: MetaState, introductions: Introductions) 
         foreign_members={node: named for node, named in introductions.foreign_members.items() if state.node(node)},
         refused_members=introductions.refusals.reasons,
         clones=introductions.refusals.clones,
+        removed_members=tuple(node for node in introductions.seen_members() if node.identifier in state.tombstones),
     )
 
 

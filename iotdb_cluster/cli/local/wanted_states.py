@@ -1,0 +1,148 @@
+"""Finds out whether the work of a command is done already, for the option `--if-needed`.
+
+Configuration tools repeat each command at every run. Each function returns the line to print if nothing is left to do,
+and None otherwise. Something that exists, but differs from what was asked for, is never taken for done.
+"""
+
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from iotdb_cluster.cli.local.background_node import POLL_S, START_TIMEOUT_S, BackgroundNode
+from iotdb_cluster.cli.local.installation import Installation
+from iotdb_cluster.cli.local.new_configuration import REQUIRE_TLS, directory_settings, seeds_of, split_zones
+from iotdb_cluster.cli.local.systemd_units import UNITS
+from iotdb_cluster.cli.target import configured_node
+from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.admin.node_changes import start_progress
+from iotdb_cluster.client.admin.status import is_removed
+from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.errors import ClusterError, CommandRefused
+from iotdb_cluster.server.node.configuration.config import Configuration, files_in, load, load_file
+from iotdb_cluster.settings import SECRETS, Settings, seed_nodes_text
+from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, decode_identity
+from iotdb_cluster.types.identity import NodeId, address_text
+
+UNCHANGED = "nothing to do"
+"""The output begins with this, so that a configuration tool can tell a change from none."""
+
+
+def already_initialised(
+    directory: Path,
+    arguments: Sequence[str],
+    password: str | None,
+    *,
+    systemd: bool,
+    has_tls: bool,
+    installation: Installation | None = None,
+    joined: Path | None = None,
+) -> str | None:
+    """For `init`. With `--join`, `joined` is the existing node's configuration. Raises `CommandRefused`.
+
+    Only what the arguments decide is compared, because users edit the other settings.
+    """
+    hosts, zones = split_zones(arguments)
+    if len(hosts) > 1 or joined is not None:
+        confs = {host: directory / host / "conf" for host in hosts}
+    else:
+        confs = {next(iter(hosts), Settings().local_ip): directory / "conf"}
+    if installation is not None:
+        confs[next(iter(confs))] = installation.conf
+    if not confs or not all(map(files_in, confs.values())):
+        return None
+    found = {host: load_file(conf) for host, conf in confs.items()}
+    shared: dict[str, Any] = {**(REQUIRE_TLS if has_tls and joined is None else {})}
+    shared |= directory_settings(systemd=True) if systemd else {}
+    shared |= {} if password is None else {"password": password}
+    if joined is None:
+        shared["seed_nodes"] = seed_nodes_text(sorted(seeds_of(hosts)))
+        shared["cluster_secret"] = next(iter(found.values())).settings.cluster_secret
+    else:
+        shared["cluster_secret"] = load(joined).settings.cluster_secret
+    for host, conf in confs.items():
+        _check_same(found[host], shared | {"local_ip": host, "zone": zones.get(host, "")})
+        settings = found[host].settings
+        expected = [Path(file) for file in (settings.tls_ca, settings.tls_cert, settings.tls_key) if has_tls]
+        if systemd and (installation is None or conf != installation.conf):
+            expected += [conf.parent / unit for unit in UNITS]
+        if missing := next((file for file in expected if not file.exists()), None):
+            raise CommandRefused(f"{found[host].source} exists already, but {missing} is missing; choose another --dir")
+    return f"{UNCHANGED}: the configuration is in {', '.join(map(str, confs.values()))}"
+
+
+def _check_same(configuration: Configuration, wanted: Mapping[str, Any]) -> None:
+    settings = configuration.settings
+    for name, value in wanted.items():
+        actual = seed_nodes_text(settings.seeds) if name == "seed_nodes" else getattr(settings, name)
+        if actual != value:
+            difference = f"another {name}" if name in SECRETS else f"{name} = {actual!r} instead of {value!r}"
+            raise CommandRefused(
+                f"{configuration.source} exists already, with {difference}; edit it, or choose another --dir"
+            )
+
+
+def already_installed(installation: Installation, home: Path) -> str | None:
+    """For `install`. Raises `CommandRefused` if this machine has another configuration.
+
+    Certificates only have to exist, because a renewal replaces them.
+    """
+    source = home / "conf"
+    if not files_in(installation.conf) or not files_in(source):
+        return None
+    installed, offered = load_file(installation.conf), load_file(source)
+    names = sorted(installed.chosen.keys() | offered.chosen.keys())
+    if different := [name for name in names if installed.chosen.get(name) != offered.chosen.get(name)]:
+        raise CommandRefused(
+            f"{installed.source} exists already, and differs from {offered.source} in {', '.join(different)}: "
+            "this machine has a node, so edit that file instead"
+        )
+    for file in sorted(source.rglob("*")):
+        copy = installation.conf / file.relative_to(source)
+        if file.is_file() and file != offered.file and not copy.exists():
+            raise CommandRefused(f"{installed.source} exists already, but {copy} is missing: copy {file} there")
+    if not installation.has_units:
+        return "\n".join(installation.add_units())
+    return f"{UNCHANGED}: the node {installed.settings.local_ip} is installed in {installation.conf}"
+
+
+def already_started(node: BackgroundNode) -> str | None:
+    """For `start -d`. A node that is still starting is awaited; raises `CommandRefused` if it does not respond."""
+    ends_at_s = time.monotonic() + START_TIMEOUT_S
+    while node.is_running:
+        report = ask_report(node.address, timeout_ms=2_000)
+        if report is not None and not report.is_stopping:
+            return f"{UNCHANGED}: the node runs as process {report.pid}: {start_progress(report).words}"
+        if time.monotonic() >= ends_at_s:
+            raise CommandRefused(f"a process uses {node.directory}, but no node responds: see its log, or stop it")
+        time.sleep(POLL_S)
+    return None
+
+
+def already_stopped(confs: Sequence[Path]) -> str | None:
+    """For `stop`. Without any configuration, the command may have run in the wrong directory, so it still fails."""
+    directories = [Path(load(conf, to_start=False).settings.data_dir) for conf in confs]
+    if not directories or any(is_in_use(each / LOCK_FILE) for each in directories):
+        return None
+    return f"{UNCHANGED}: no node runs in {' or '.join(map(str, directories))}"
+
+
+def already_removed(asked: Address, target: Address, identifier: NodeId | None) -> str | None:
+    """For `remove`, which asks the node at `asked`. An address that never had a member is not taken for removed."""
+    if (asked == target and _is_removed_here(target, identifier)) or is_removed(asked, target, identifier):
+        return f"{UNCHANGED}: the node at {address_text(target)} was removed"
+    return None
+
+
+def _is_removed_here(target: Address, identifier: NodeId | None) -> bool:
+    """On the machine of a removed node, no member responds any more. But its directory records the removal."""
+    try:
+        identity = decode_identity(Path(configured_node().data_dir, IDENTITY_FILE).read_bytes())
+    except (OSError, ClusterError):
+        return False
+    is_meant = (identity.address.ip, identity.address.meta_port) == target and identifier in (None, identity.identifier)
+    if not is_meant or identity.tombstone is None:
+        return False
+    report = ask_report(target, timeout_ms=2_000)
+    return report is None or report.node.identifier == identity.identifier
