@@ -162,8 +162,8 @@ class PartAggregator:
                     table.add(devices, windows, joined_runs([runs.found for _, runs in filled]))
 
     def _runs_of(self, chunk: Chunk, grid: Grid, tables: Sequence[RunTable]) -> list[_Runs]:
-        """The runs of each column in the windows. Those of whole chunks are cached, if they are much smaller."""
-        key = chunk.source.key_of(chunk)
+        """The runs of each column in the windows. They are cached if the chunk has a key and is much larger."""
+        key = self._reader.key_of(chunk)
         if key is None or not all(map(self._is_stored, tables)):
             return self._computed(chunk, grid, tables)
         if chunk.parts[:, FIRST].min() < grid.first or grid.last < chunk.parts[:, LAST].max():

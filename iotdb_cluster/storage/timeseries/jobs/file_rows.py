@@ -122,11 +122,11 @@ class WideMerge:
         rows = without_deleted(rows_within(self.select(rows), self.span), reader.file.clean, self.deletions)
         # A sparse file returns all its columns.
         columns = {key: column for key in band if (column := rows.columns.get(key)) is not None}
-        return replace(rows, columns=columns).with_values()
+        return replace(rows, columns=columns)
 
 
 def _side_by_side(bands: Sequence[DeviceRows]) -> DeviceRows:
-    """Join sorted rows that have different columns. A band lacks the rows in which it has no value."""
+    """Join sorted rows that have different columns. After a deletion, a band lacks its rows without a value."""
     all_rows = joined([replace(band, columns={}) for band in bands])
     columns: dict[ColumnKey, Column] = {}
     for band in bands:

@@ -1,21 +1,18 @@
 """Deletions, which are kept until a flush or compaction has dropped the deleted points."""
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
-from itertools import groupby
 
 import numpy as np
-from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of, is_in
+from iotdb_cluster.storage.timeseries.memory.device_masks import Target, affected_devices, fixed_nodes
+from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
-from iotdb_cluster.types.patterns import BELOW, Pattern
+from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import rule_for
 
@@ -47,6 +44,10 @@ class Deletion:
     Only a path that ends in `DEVICES_BELOW` has any. They need `Feature.DELETION_EXCEPTIONS`.
     """
 
+    @property
+    def target(self) -> Target:
+        return Target(self.path, self.buckets, self.exceptions)
+
     def spares(self, device: str) -> bool:
         """True if a device keeps its points even if it matches the path."""
         return not is_in(device, self.buckets) or bool(self.exceptions and rule_for(device, self.exceptions))
@@ -66,8 +67,8 @@ class DeletionList:
     """The deletions of a group. Changed by one thread, under the store's lock."""
 
     def __init__(self, deletions: Iterable[Deletion] = ()) -> None:
-        self._exact: dict[str, list[Deletion]] = {}
-        self._patterns: list[tuple[Pattern, Deletion]] = []
+        self._by_prefix: dict[tuple[str, ...], list[tuple[Pattern, Deletion]]] = {}
+        """By the nodes before the first wildcard. So a series finds its deletions by the nodes of its own path."""
         self.last = 0
         for deletion in deletions:
             self.add(deletion)
@@ -76,30 +77,21 @@ class DeletionList:
         """Add the newest deletion, and drop those that it makes redundant."""
         self.last = max(self.last, deletion.number)
         pattern = Pattern.parse(deletion.path)
-        same = self._exact.setdefault(deletion.path, []) if not pattern.has_wildcard else None
-        if same is None:
-            self._patterns = [(p, d) for p, d in self._patterns if d.path != deletion.path or not deletion.covers(d)]
-            self._patterns.append((pattern, deletion))
-        else:
-            same[:] = [d for d in same if not deletion.covers(d)]
-            same.append(deletion)
+        near = self._by_prefix.setdefault(fixed_nodes(pattern), [])
+        near[:] = [(own, each) for own, each in near if each.path != deletion.path or not deletion.covers(each)]
+        near.append((pattern, deletion))
 
     def __len__(self) -> int:
-        return len(self._patterns) + sum(map(len, self._exact.values()))
+        return sum(map(len, self._by_prefix.values()))
 
     def for_series(self, path: str) -> tuple[Deletion, ...]:
-        found = [deletion for pattern, deletion in self._patterns if pattern.matches(path)]
-        if self._exact:
-            nodes = nodes_of(path)
-            for level in range(1, len(nodes) + 1):
-                found.extend(self._exact.get(".".join(nodes[:level]), ()))
-        return tuple([deletion for deletion in found if not deletion.spares(split_series(path)[0])])
+        nodes, device = nodes_of(path), split_series(path)[0]
+        near = (pair for level in range(len(nodes) + 1) for pair in self._by_prefix.get(nodes[:level], ()))
+        return tuple([each for pattern, each in near if pattern.matches_nodes(nodes) and not each.spares(device)])
 
     def all(self) -> tuple[Deletion, ...]:
         """All deletions, sorted by number."""
-        found = [deletion for _, deletion in self._patterns]
-        for deletions in self._exact.values():
-            found.extend(deletions)
+        found = [deletion for near in self._by_prefix.values() for _, deletion in near]
         return tuple(sorted(found, key=lambda deletion: deletion.number))
 
 
@@ -153,14 +145,14 @@ def without_deleted(rows: DeviceRows, clean: int, deletions: Iterable[Deletion])
     for deletion in later:
         if not deletion.hides_in(clean, first, last):
             continue
-        for begin, end, measurement in matching_devices(rows.devices, Pattern.parse(deletion.path)):
+        for is_affected, measurement in affected_devices(rows.devices, deletion.target):
+            (places,) = is_affected.nonzero()
+            begin, end = int(places[0]), int(places[-1]) + 1
             low, high = rows.bounds(begin)[0], rows.bounds(end - 1)[1]
             times = rows.times[low:high]
             is_gone = (times >= deletion.since) & (times <= deletion.until)
-            if deletion.buckets is not None:
-                is_gone &= are_in(rows.devices, deletion.buckets)[begin:end].repeat(rows.counts[begin:end])
-            if deletion.exceptions:
-                is_gone &= ~are_excepted(rows.devices, deletion.exceptions)[begin:end].repeat(rows.counts[begin:end])
+            if len(places) < end - begin:
+                is_gone &= is_affected[begin:end].repeat(rows.counts[begin:end])
             if is_gone.any():
                 gone.append((None if measurement == WILDCARD else measurement, low, is_gone))
     return without_cells(rows, gone).with_values() if gone else rows
@@ -181,61 +173,3 @@ def without_cells(rows: DeviceRows, gone: Sequence[tuple[str | None, int, Mask]]
                 valid[low : low + len(is_gone)] &= ~is_gone
             columns[key] = Column(column.values, valid)
     return replace(rows, columns=columns)
-
-
-@lru_cache(64)
-def buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
-    """The bucket of each device. Most files of a database have the same devices."""
-    return np.array([bucket_of(device) for device in devices], np.uint8)
-
-
-def are_in(devices: tuple[str, ...], buckets: Buckets) -> Mask:
-    return np.array([bucket in buckets for bucket in range(BUCKETS)])[buckets_of(devices)]
-
-
-def are_excepted(devices: Sequence[str], exceptions: frozenset[str]) -> Mask:
-    """True for each of the sorted devices that is among the exceptions of a deletion."""
-    if len(devices) < len(exceptions):
-        return np.array([bool(rule_for(device, exceptions)) for device in devices], np.bool_)
-    is_excepted = np.zeros(len(devices), np.bool_)
-    for rule in exceptions:
-        above = rule.removesuffix(BELOW)
-        low, high = _range_at(devices, rule) if above == rule else _range_below(devices, above)
-        is_excepted[low:high] = True
-    return is_excepted
-
-
-def allows_binary_search(pattern: Pattern) -> bool:
-    """True if a binary search finds the devices that match a pattern, so that none has to be tested."""
-    return not Pattern.parse(pattern.path.removesuffix(DEVICES_BELOW)).has_wildcard
-
-
-def matching_devices(devices: Sequence[str], pattern: Pattern) -> Iterator[tuple[int, int, str]]:
-    """Ranges of sorted devices that match a pattern, each with the matching measurement or `WILDCARD`."""
-    if not allows_binary_search(pattern):
-        found = ((at, pattern.measurement_of(nodes_of(device))) for at, device in enumerate(devices))
-        for measurement, run in groupby(found, key=lambda pair: pair[1]):
-            if measurement is not None:
-                places = [at for at, _ in run]
-                yield places[0], places[-1] + 1, measurement
-        return
-    path = pattern.path.removesuffix(DEVICES_BELOW)
-    ranges = []
-    if path == pattern.path:
-        # The path may name a series, a device, or a node above devices.
-        device, measurement = split_series(path)
-        ranges.append((_range_at(devices, device), measurement))
-        ranges.append((_range_at(devices, path), WILDCARD))
-    ranges.append((_range_below(devices, path), WILDCARD))
-    for (low, high), matched in ranges:
-        if low < high:
-            yield low, high, matched
-
-
-def _range_at(devices: Sequence[str], path: str) -> tuple[int, int]:
-    return bisect_left(devices, path), bisect_right(devices, path)
-
-
-def _range_below(devices: Sequence[str], path: str) -> tuple[int, int]:
-    # "/" is the character after ".".
-    return bisect_left(devices, f"{path}."), bisect_left(devices, f"{path}/")

@@ -32,7 +32,7 @@ from iotdb_cluster.errors import MalformedInput, UnknownVersion
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW, CELL_FIELDS, SCALED_FIELDS, scaled_type, time_type
 from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.storage.timeseries.memory.deletions import buckets_of
+from iotdb_cluster.storage.timeseries.memory.device_masks import buckets_of
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES
 from iotdb_cluster.types.buckets import BUCKETS, Buckets
 from iotdb_cluster.types.paths import name_of

@@ -70,9 +70,6 @@ class Source(Protocol):
     def rows(self, chunk: int) -> int:
         """The number of rows that must be decoded to read a chunk."""
 
-    def key_of(self, chunk: "Chunk") -> Hashable:
-        """The key for results over all rows of a chunk. None if some rows do not count, or if they may change."""
-
 
 class FileSource:
     """A data file. Its chunks are row groups."""
@@ -138,10 +135,9 @@ class FileSource:
     def rows(self, chunk: int) -> int:
         return self._reader.index.row_groups[chunk]
 
-    def key_of(self, chunk: "Chunk") -> Hashable:
-        if len(chunk.parts) < self._reader.index.extent_of(chunk.number)[0] or not chunk.parts[:, WHOLE].all():
-            return None
-        return self._reader.file.directory_path, chunk.number
+    def key_of(self, chunk: int) -> Hashable:
+        """Equal for equal stored values, as this source shows them."""
+        return self._reader.file.directory_path, chunk
 
     def statistics(self, parts: Positions, key: ColumnKey, names: Sequence[str]) -> RunStatistics | None:
         """The statistics of a column in parts that have some. None if the file does not have the column."""
@@ -217,9 +213,6 @@ class BlockSource:
 
     def rows(self, chunk: int) -> int:
         return 0
-
-    def key_of(self, chunk: "Chunk") -> Hashable:
-        return None
 
 
 @value

@@ -3,16 +3,17 @@
 Sources are never merged. Each one is read by itself, without the points that are deleted or that a newer one replaces.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
+from hashlib import blake2b
 from itertools import pairwise, repeat
 
 import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, joined
 from iotdb_cluster.storage.columns.frames import Mask, ranges
-from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, without_deleted
+from iotdb_cluster.storage.timeseries.memory.deletions import without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.file_layout import select_devices
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
@@ -36,7 +37,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
     searched,
 )
 from iotdb_cluster.storage.timeseries.read.database import DatabaseView
-from iotdb_cluster.storage.timeseries.read.deleted_rows import matches
+from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, deletion_lookup
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
@@ -58,6 +59,7 @@ class DatabaseReader:
         """A caller that has found its series earlier must check their types here. In a former type, they are empty."""
         self._access = access
         self._deletions = view.deletions
+        self._lookup = deletion_lookup(self.devices, view.deletions)
         self._files = list(file_sources(view, access))
         self._blocks = [BlockSource(_block_of(each), view.widened) for each in view.memory]
         self._sources: list[Source] = [*self._files, *self._blocks]
@@ -146,19 +148,12 @@ class DatabaseReader:
             parts = between(parts, first, last)
         parts[:, SOURCE] = number
         parts[:, DEVICE] = places[parts[:, DEVICE]]
-        for deletion, is_matching, measurement in self._deletions_in(source):
-            is_hit = is_matching[parts[:, DEVICE]] & (parts[:, FIRST] <= deletion.until)
-            parts[is_hit & (parts[:, LAST] >= deletion.since), WHOLE] = 0
-            if measurement == WILDCARD:
-                parts = parts[~is_hit | (parts[:, FIRST] < deletion.since) | (parts[:, LAST] > deletion.until)]
-        return parts
-
-    def _deletions_in(self, source: Source) -> Iterator[tuple[Deletion, Mask, str]]:
-        """The deletions that may affect a source, each with a mask of the devices, and their measurement."""
-        for deletion in self._deletions:
-            if deletion.hides_in(source.clean, source.min_time, source.max_time):
-                for is_matching, measurement in matches(self.devices, deletion):
-                    yield deletion, is_matching, measurement
+        removed = []
+        for hits in self._lookup.hits(source, parts):
+            parts[hits.places, WHOLE] = 0
+            has_all_times = (hits.since <= parts[hits.places, FIRST]) & (hits.until >= parts[hits.places, LAST])
+            removed.append(hits.places[has_all_times & (hits.measurements == ALL_MEASUREMENTS)])
+        return np.delete(parts, np.concatenate(removed), axis=0) if removed else parts
 
     def _with_sorted_memory(self, table: Positions, first: int, last: int) -> Positions:
         """Join the rows in memory of the devices that are not in order there. Hundreds of blocks may overlap."""
@@ -247,31 +242,36 @@ class DatabaseReader:
         is_untouched: Mask = parts[:, WHOLE] == 1
         if is_untouched.all():
             return is_untouched
-        keys = _keys(parts)
-        is_untouched = self._covered.searchsorted(keys) == self._covered.searchsorted(keys, "right")
-        for deletion, is_matching, _ in self._deletions_in(source):
-            is_in_span = (parts[:, FIRST] <= deletion.until) & (parts[:, LAST] >= deletion.since)
-            is_untouched &= ~(is_in_span & is_matching[parts[:, DEVICE]])
+        is_untouched = ~self._is_covered(parts)
+        for hits in self._lookup.hits(source, parts):
+            is_untouched[hits.places] = False
         return is_untouched
 
+    def _is_covered(self, parts: Positions) -> Mask:
+        """True for the parts between whose first and last time a newer source has rows."""
+        keys = _keys(parts)
+        return self._covered.searchsorted(keys) < self._covered.searchsorted(keys, "right")
+
     def hidden(self, chunk: Chunk, keys: Sequence[ColumnKey]) -> Iterator[Mask | None]:
-        """For each column, the rows of a chunk whose value is deleted or replaced; None if there are none."""
+        """For each column, the rows of a chunk whose value is deleted or replaced; None if there are none.
+
+        Columns may share a mask, so the caller must not change it.
+        """
         parts = chunk.parts[~self.is_untouched(chunk.source, chunk.parts)] if self._may_hide else NO_PARTS
         if not len(parts):
             yield from repeat(None, len(keys))
             return
-        deleted: list[tuple[str, Positions]] = []
-        for deletion, is_matching, measurement in self._deletions_in(chunk.source):
-            own = Chunk(chunk.source, chunk.number, parts[is_matching[parts[:, DEVICE]]])
-            begins, ends = own.rows_between(deletion.since, deletion.until)
-            deleted.append((measurement, ranges(begins, ends - begins)))
         times = chunk.source.times(chunk.number)
+        deleted = self._deleted_rows(chunk.source, parts, times, {name for name, _ in keys})
         repeated = list(self._repeated(parts, times))
+        of_all = deleted.get(WILDCARD)
         for key in keys:
-            is_hidden = np.zeros(len(times), np.bool_)
-            for measurement, rows in deleted:
-                if measurement in (WILDCARD, key[0]):
-                    is_hidden[rows] = True
+            if key[0] not in deleted and not repeated:
+                yield of_all
+                continue
+            is_hidden = np.zeros(len(times), np.bool_) if of_all is None else of_all.copy()
+            if key[0] in deleted:
+                is_hidden |= deleted[key[0]]
             # Deletions of the newer rows do not matter here. They are later than the older rows, too. Only moved files
             # are older than rows that were deleted before they came. A release has deleted those parts whole.
             for newer, rows, theirs in repeated:
@@ -281,6 +281,20 @@ class DatabaseReader:
                     is_hidden[rows if column.valid is None else rows[column.valid[theirs]]] = True
             yield is_hidden if is_hidden.any() else None
 
+    def _deleted_rows(self, source: Source, parts: Positions, times: Times, names: set[str]) -> dict[str, Mask]:
+        """The deleted rows in some parts of a chunk: of the named measurements, and of all for `WILDCARD`."""
+        deleted: dict[str, Mask] = {}
+        for hits in self._lookup.hits(source, parts):
+            begins, ends = parts[hits.places, BEGIN], parts[hits.places, END]
+            begins = searched(times, begins, ends, hits.since, "left")
+            ends = searched(times, begins, ends, hits.until, "right")
+            for number, own in equal_numbers(hits.measurements):
+                name = self._lookup.measurements[number]
+                if (name == WILDCARD or name in names) and (begins[own] < ends[own]).any():
+                    is_deleted = _rows_within(begins[own], ends[own], len(times))
+                    deleted[name] = deleted[name] | is_deleted if name in deleted else is_deleted
+        return deleted
+
     @property
     def _may_hide(self) -> bool:
         return bool(self._deletions) or len(self._covered) > 0
@@ -288,8 +302,7 @@ class DatabaseReader:
     def has_deleted_series(self, chunk: Chunk) -> bool:
         """True if a deletion of single series may affect a chunk. Rows may then have lost their only values."""
         return any(
-            measurement != WILDCARD and is_matching[chunk.parts[:, DEVICE]].any()
-            for _, is_matching, measurement in self._deletions_in(chunk.source)
+            (hits.measurements != ALL_MEASUREMENTS).any() for hits in self._lookup.hits(chunk.source, chunk.parts)
         )
 
     def _repeated(self, parts: Positions, times: Times) -> Iterator[tuple[Chunk, Positions, Positions]]:
@@ -305,6 +318,30 @@ class DatabaseReader:
             if (is_same := times[rows] == wanted).any():
                 yield newer, rows[is_same], theirs[is_same]
 
+    def key_of(self, chunk: Chunk) -> Hashable:
+        """The key for results over the visible rows of a chunk, or None if the next query is unlikely to need them.
+
+        Only parts of files with all their times have one, and no newer source may replace their points.
+        """
+        source, parts = chunk.source, chunk.parts
+        if not isinstance(source, FileSource):
+            return None
+        index = source.reader.index
+        if parts[:, WHOLE].all():
+            return source.key_of(chunk.number) if len(parts) == index.extent_of(chunk.number)[0] else None
+        numbers = parts[:, NUMBER]
+        is_cut = (parts[:, FIRST] != index.parts.min_time[numbers]) | (parts[:, LAST] != index.parts.max_time[numbers])
+        is_cut |= parts[:, END] - parts[:, BEGIN] != index.parts.rows[numbers]
+        if is_cut.any() or self._is_covered(parts).any():
+            return None
+        # Deletions have touched these parts. The key names them by their effect, so others do not change it.
+        digest = blake2b(numbers.tobytes(), digest_size=16)
+        for hits in self._lookup.hits(source, parts):
+            names = list(map(self._lookup.measurements.__getitem__, hits.measurements.tolist()))
+            digest.update(np.array([hits.places, hits.since, hits.until]).tobytes())
+            digest.update(repr(names).encode())
+        return source.key_of(chunk.number), len(parts), digest.digest()
+
     def fits_cache(self, parts: Positions, columns: int) -> bool:
         """True if the next query may find everything in the cache that must be decoded for these parts."""
         rows = sum(chunk.source.rows(chunk.number) for chunk in self.chunks(parts))
@@ -317,6 +354,17 @@ def _are_in_order(sources: Sequence[Source]) -> bool:
         return False
     spans = sorted([(each.min_time, each.max_time) for each in sources])
     return all(earlier[1] < later[0] for earlier, later in pairwise(spans))
+
+
+def _rows_within(begins: Positions, ends: Positions, count: int) -> Mask:
+    """True for each of so many rows that lies in one of some ranges. These may overlap."""
+    order = np.argsort(begins)
+    ends = np.maximum.accumulate(ends[order])
+    # Each range begins where the earlier ones end, at the earliest. So no row is listed twice.
+    begins = np.maximum(begins[order], np.append(0, ends[:-1]))
+    is_within = np.zeros(count, np.bool_)
+    is_within[ranges(begins, ends - begins)] = True
+    return is_within
 
 
 def _block_of(memory: MemoryBlock | WaitingRows) -> MemoryBlock:

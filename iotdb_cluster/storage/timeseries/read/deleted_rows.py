@@ -2,26 +2,16 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import lru_cache
 
 import numpy as np
 from numpy.typing import NDArray
 
-from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.storage.timeseries.memory.deletions import (
-    Deletion,
-    allows_binary_search,
-    are_excepted,
-    are_in,
-    matching_devices,
-    spans_left,
-)
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left
+from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.types.buckets import Buckets
-from iotdb_cluster.types.paths import WILDCARD, is_prefix, nodes_of
-from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.paths import WILDCARD, is_prefix
 from iotdb_cluster.types.precision import LEAST_TIME
 
 
@@ -66,7 +56,7 @@ def _has_all_devices(deletion: Deletion, source: Indexed) -> bool:
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
     """About how many rows a deletion removes. Zero is exact. A row counts in part if it keeps other values."""
     parts, count = index.parts, 0.0
-    for is_matching, measurement in matches(index.devices, deletion):
+    for is_matching, measurement in affected_devices(index.devices, deletion.target):
         own = np.flatnonzero(np.repeat(is_matching, np.diff(index.part_starts[:])))
         # As floats, because the difference of two times may exceed 64 bits.
         first, last = parts.min_time[own].astype(float), parts.max_time[own].astype(float)
@@ -76,38 +66,6 @@ def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:
             share *= _shares_of_column(index, parts.fill[own], measurement)
         count += float(parts.rows[own] @ share)
     return count
-
-
-def matches(devices: tuple[str, ...], deletion: Deletion) -> tuple[tuple[Mask, str], ...]:
-    """The devices that a deletion affects, for each matching measurement."""
-    return _matches(devices, Pattern.parse(deletion.path), deletion.buckets, deletion.exceptions)
-
-
-@lru_cache(64)
-def _matches(
-    devices: tuple[str, ...], pattern: Pattern, buckets: Buckets | None, exceptions: frozenset[str] = frozenset()
-) -> tuple[tuple[Mask, str], ...]:
-    """It is cached, because most files of a database have the same devices."""
-    if exceptions:
-        is_spared = are_excepted(devices, exceptions)
-        return tuple((is_matching & ~is_spared, name) for is_matching, name in _matches(devices, pattern, buckets))
-    if buckets is not None:
-        is_inside = are_in(devices, buckets)
-        return tuple((is_matching & is_inside, name) for is_matching, name in _matches(devices, pattern, None))
-    if not allows_binary_search(pattern):
-        found = np.array([_measurement_of(pattern, device) for device in devices], object)
-        return tuple((found == name, name) for name in {*found} if name is not None)
-    masks = []
-    for low, high, measurement in matching_devices(devices, pattern):
-        is_matching = np.zeros(len(devices), np.bool_)
-        is_matching[low:high] = True
-        masks.append((is_matching, measurement))
-    return tuple(masks)
-
-
-@lru_cache(1 << 16)
-def _measurement_of(pattern: Pattern, device: str) -> str | None:
-    return pattern.measurement_of(nodes_of(device))
 
 
 def _shares_of_column(index: FileIndex, fills: Times, measurement: str) -> NDArray[np.float64]:

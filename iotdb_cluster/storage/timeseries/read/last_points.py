@@ -11,7 +11,17 @@ from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions, Runs, RunStatistics, equal_numbers
 from iotdb_cluster.storage.columns.values import TIME, Values, blank
-from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, DEVICE, END, FIRST, LAST, WHOLE, Chunk, FileSource
+from iotdb_cluster.storage.timeseries.read.chunks import (
+    BEGIN,
+    DEVICE,
+    END,
+    FIRST,
+    LAST,
+    NUMBER,
+    WHOLE,
+    Chunk,
+    FileSource,
+)
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.visible_cells import ROW, RowRule, existing_rows, visible_columns
 from iotdb_cluster.types.schema import DataType
@@ -130,22 +140,29 @@ class LastPointSearch:
         wanted, part_of = wanted[may_be_later], part_of[may_be_later]
         is_whole = parts[:, WHOLE] == 1
         file = source if isinstance(source, FileSource) else None
-        has_statistics = is_whole & (file is not None and file.has_statistics(parts[:, END] - parts[:, BEGIN]))
+        has_statistics = np.zeros(len(parts), np.bool_)
+        last_row_counts = is_whole
+        if file is not None:
+            has_statistics |= file.has_statistics(parts[:, END] - parts[:, BEGIN])
+            last_row_counts = is_whole if is_whole.all() else _last_row_counts(reader, file, parts)
         all_rows_count = self.row_rule is not None and self.row_rule.are_all
         to_decode: dict[ColumnKey, _Wanted] = {}
         of_last_rows: dict[ColumnKey, _Wanted] = {}
         for number, own in equal_numbers(points.series.key_of[wanted]):
             key, series, places = points.series.keys[number], wanted[own], part_of[own]
-            if key == ROW and all_rows_count and is_whole[places].all():
+            if key == ROW and all_rows_count and last_row_counts[places].all():
                 self._keep_later(series, parts[places, LAST], np.ones(len(series), np.bool_), key[1])
             elif key == ROW or file is None:
                 to_decode[key] = _Wanted(series, places)
-            elif key[1] is not DataType.TEXT and has_statistics[places].all():
-                self._keep_runs(series, file.statistics(parts[places], key, _LAST_VALUE), key[1])
-            elif is_whole[places].all() and file.is_filled(parts[places], key):
-                of_last_rows[key] = _Wanted(series, places)
-            elif not file.is_empty(parts[places], key):
-                to_decode[key] = _Wanted(series, places)
+            else:
+                is_in_last_row = last_row_counts[places].all() and file.is_filled(parts[places], key)
+                last_point_counts = is_in_last_row or is_whole[places].all()
+                if last_point_counts and key[1] is not DataType.TEXT and has_statistics[places].all():
+                    self._keep_runs(series, file.statistics(parts[places], key, _LAST_VALUE), key[1])
+                elif is_in_last_row:
+                    of_last_rows[key] = _Wanted(series, places)
+                elif not file.is_empty(parts[places], key):
+                    to_decode[key] = _Wanted(series, places)
         if to_decode:
             self._decode(reader, chunk, to_decode)
         if of_last_rows:
@@ -194,3 +211,11 @@ class LastPointSearch:
         points.is_found[later] = True
         points.times[later] = times[is_later]
         points.values[data_type][later] = values[is_later]
+
+
+def _last_row_counts(reader: DatabaseReader, file: FileSource, parts: Positions) -> Mask:
+    """True for the parts whose last stored row is wanted, and neither deleted nor replaced. Earlier rows may be."""
+    last_rows = parts.copy()
+    last_rows[:, FIRST] = parts[:, LAST]
+    is_stored_last: Mask = parts[:, LAST] == file.reader.index.parts.max_time[parts[:, NUMBER]]
+    return is_stored_last & reader.is_untouched(file, last_rows)

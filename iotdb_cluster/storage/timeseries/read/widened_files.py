@@ -14,7 +14,7 @@ from iotdb_cluster.storage.columns.widening import WideKeys
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex, Part
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
-from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, Chunk, FileSource
+from iotdb_cluster.storage.timeseries.read.chunks import DEVICE, FileSource
 from iotdb_cluster.storage.timeseries.read.database import DatabaseView
 from iotdb_cluster.types.schema import DataType
 
@@ -79,10 +79,9 @@ class _DevicesOfFile(FileSource):
         own: Positions = parts[is_own[parts[:, DEVICE]]]
         return own
 
-    def key_of(self, chunk: Chunk) -> Hashable:
+    def key_of(self, chunk: int) -> Hashable:
         """Results that were cached before the widening must not be found."""
-        key = super().key_of(chunk)
-        return None if key is None else (key, self._keys)
+        return super().key_of(chunk), self._keys
 
 
 def file_sources(view: DatabaseView, access: FileAccess) -> Iterator[FileSource]:

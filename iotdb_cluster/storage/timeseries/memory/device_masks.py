@@ -1,0 +1,106 @@
+"""Finds the devices that a deletion affects in a sorted list, mostly by a binary search."""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.types.buckets import BUCKETS, Buckets, bucket_of
+from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
+from iotdb_cluster.types.patterns import BELOW, Pattern
+from iotdb_cluster.types.ttl_rules import rule_for
+
+
+class Target(NamedTuple):
+    """The series of a deletion: those that match `path`, lie in `buckets`, and are not among the `exceptions`."""
+
+    path: str
+    buckets: Buckets | None
+    exceptions: frozenset[str]
+
+
+def affected_devices(devices: tuple[str, ...], target: Target) -> Iterator[tuple[Mask, str]]:
+    """Masks of the devices of a target, each with their measurement or `WILDCARD`. Each mask has a device."""
+    for is_matching, measurement in _matching_devices(devices, Pattern.parse(target.path)):
+        is_affected = is_matching
+        if target.buckets is not None:
+            is_affected = is_affected & _are_in(devices, target.buckets)
+        if target.exceptions:
+            is_affected = is_affected & ~_are_excepted(devices, target.exceptions)
+        if is_affected.any():
+            yield is_affected, measurement
+
+
+def fixed_nodes(pattern: Pattern) -> tuple[str, ...]:
+    """The nodes of a pattern before its first wildcard."""
+    return pattern.nodes[: pattern.nodes.index(WILDCARD)] if pattern.has_wildcard else pattern.nodes
+
+
+def _matching_devices(devices: tuple[str, ...], pattern: Pattern) -> Iterator[tuple[Mask, str]]:
+    """Only devices at and below the fixed nodes can match. Unless more than one or two `*` follow, none is tested."""
+    fixed = fixed_nodes(pattern)
+    path, rest = ".".join(fixed), pattern.nodes[len(fixed) :]
+    below = _range_below(devices, path) if fixed else (0, len(devices))
+    if rest not in ((), (WILDCARD,), (WILDCARD, WILDCARD)):
+        if below[0] < below[1]:
+            yield from _tested_devices(devices, pattern, *below)
+        return
+    found = [(below, WILDCARD)]
+    if len(rest) < 2:
+        found.append((_range_at(devices, path), WILDCARD))
+    if not rest:
+        # The path may name a series, too.
+        device, measurement = split_series(path)
+        found.append((_range_at(devices, device), measurement))
+    for (low, high), measurement in found:
+        if low < high:
+            is_matching = np.zeros(len(devices), np.bool_)
+            is_matching[low:high] = True
+            yield is_matching, measurement
+
+
+@lru_cache(64)
+def _tested_devices(devices: tuple[str, ...], pattern: Pattern, low: int, high: int) -> tuple[tuple[Mask, str], ...]:
+    """Test each device from position `low` up to `high`. Most files and blocks of a database have the same devices."""
+    found = np.full(len(devices), None, object)
+    found[low:high] = [_measurement_of(pattern, device) for device in devices[low:high]]
+    return tuple((found == name, name) for name in sorted({*found[low:high]} - {None}))
+
+
+@lru_cache(1 << 16)
+def _measurement_of(pattern: Pattern, device: str) -> str | None:
+    return pattern.measurement_of(nodes_of(device))
+
+
+@lru_cache(64)
+def buckets_of(devices: tuple[str, ...]) -> NDArray[np.uint8]:
+    """The bucket of each device. Most files of a database have the same devices."""
+    return np.array([bucket_of(device) for device in devices], np.uint8)
+
+
+def _are_in(devices: tuple[str, ...], buckets: Buckets) -> Mask:
+    return np.array([bucket in buckets for bucket in range(BUCKETS)])[buckets_of(devices)]
+
+
+def _are_excepted(devices: Sequence[str], exceptions: frozenset[str]) -> Mask:
+    if len(devices) < len(exceptions):
+        return np.array([bool(rule_for(device, exceptions)) for device in devices], np.bool_)
+    is_excepted = np.zeros(len(devices), np.bool_)
+    for rule in exceptions:
+        above = rule.removesuffix(BELOW)
+        low, high = _range_at(devices, rule) if above == rule else _range_below(devices, above)
+        is_excepted[low:high] = True
+    return is_excepted
+
+
+def _range_at(devices: Sequence[str], path: str) -> tuple[int, int]:
+    return bisect_left(devices, path), bisect_right(devices, path)
+
+
+def _range_below(devices: Sequence[str], path: str) -> tuple[int, int]:
+    # "/" is the character after ".".
+    return bisect_left(devices, f"{path}."), bisect_left(devices, f"{path}/")

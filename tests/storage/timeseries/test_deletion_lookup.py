@@ -1,0 +1,134 @@
+"""Readers look deletions up by device and time, and find what a test of each one would find."""
+
+from itertools import product
+from random import Random
+
+import numpy as np
+import pytest
+
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
+from iotdb_cluster.storage.timeseries.memory.device_masks import Target, affected_devices
+from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
+from iotdb_cluster.storage.timeseries.read import deletion_lookup
+from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, LastPointSearch, SeriesTable
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.patterns import Pattern
+from iotdb_cluster.types.plans import DeletePlan
+from tests.storage.timeseries.aggregates import EVER, I, aggregated
+from tests.storage.timeseries.test_device_scan import scanned_rows
+from tests.storage.timeseries.timeseries_model import create, tablet
+
+NODES = ("a", "a0", "`a.b`")
+DEVICES = tuple(sorted(".".join(("root", *nodes)) for depth in (1, 2, 3) for nodes in product(NODES, repeat=depth)))
+PATHS = [".".join(("root", *nodes)) for depth in range(5) for nodes in product(("a", "`a.b`", "*"), repeat=depth)]
+
+
+def test_a_search_finds_the_series_that_each_pattern_matches():
+    deletions = DeletionList(Deletion(number, path, 0) for number, path in enumerate(PATHS))
+    matching = {path: set() for path in PATHS}
+    for device, name in product(DEVICES, ("a", "s")):
+        paths = {path for path in PATHS if Pattern.parse(path).matches(f"{device}.{name}")}
+        assert paths == {each.path for each in deletions.for_series(f"{device}.{name}")}
+        for path in paths:
+            matching[path].add((device, name))
+    for path in PATHS:
+        found = {
+            (DEVICES[at], name)
+            for is_affected, measurement in affected_devices(DEVICES, Target(path, None, frozenset()))
+            for at, name in product(is_affected.nonzero()[0], ("a", "s"))
+            if measurement in ("*", name)
+        }
+        assert matching[path] == found, path
+
+
+@pytest.mark.parametrize("pairs_at_once", [1, 1_000])
+def test_many_overlapping_deletions_hide_only_the_points_before_them(bench_over, monkeypatch, pairs_at_once):
+    monkeypatch.setattr(deletion_lookup, "PAIRS_AT_ONCE", pairs_at_once)
+    random, bench = Random(pairs_at_once), bench_over(statistics_rows=2)
+    devices = [f"root.sg.d{number}" for number in range(8, 14)]
+    bench.device(devices[0], s=I, t=I)
+    bench.write(*[create(f"{device}.{name}", I) for device in devices[1:] for name in "st"])
+    points = {}
+
+    def insert(device, times, value):
+        bench.write(tablet(device, dict.fromkeys("st", (I, [value] * len(times))), list(times)))
+        points.update(dict.fromkeys(product([device], times, "st"), value))
+
+    for device in devices:
+        insert(device, range(60), 0)
+    bench.flush()
+    for number in range(1, 41):
+        path = f"{random.choice([*devices, 'root.sg.*'])}.{random.choice('st*')}"
+        since = random.randrange(60)
+        until = since + random.choice([0, 0, 3, 9])
+        bench.write(DeletePlan(until, path, since))
+        for device, time, name in list(points):
+            if since <= time <= until and Pattern.parse(path).matches(f"{device}.{name}"):
+                del points[device, time, name]
+        if number % 8 == 0:
+            insert(random.choice(devices), [since, until + 1], number)
+    rows = scanned_rows(bench.store, DeviceScan(devices, None, *EVER, RowChoice.ALL), PageLimits(10_000, 1))
+    assert all(cells for _, _, cells in rows)
+    assert points == {(device, time, name): int(value) for device, time, cells in rows for name, value in cells.items()}
+
+
+def test_cached_sums_follow_each_change_of_the_visible_points(bench_over, monkeypatch):
+    bench = bench_over()
+    bench.device("root.sg.d", s=I, t=I)
+    bench.write(tablet("root.sg.d", dict.fromkeys("st", (I, [1] * 100)), list(range(100))))
+    bench.flush()
+
+    def sums(bounds=EVER):
+        found = aggregated(bench.store, {"root.sg.d.s": I, "root.sg.d.t": I}, {Function.SUM}, bounds)
+        return [total for (total,) in found.values()]
+
+    bench.write(DeletePlan(5, "root.sg.d.s", 5))
+    assert [99, 100] == sums()
+    with monkeypatch.context() as patch:
+        patch.delattr(FileReader, "whole_columns")
+        assert [99, 100] == sums()
+    assert [49, 50] == sums((0, 49))
+    bench.write(DeletePlan(6, "root.sg.d.s", 5))
+    assert [98, 100] == sums()
+    bench.write(DeletePlan(6, "root.sg.d.t", 5))
+    assert [98, 98] == sums()
+    bench.write(tablet("root.sg.d", {"s": (I, [11, 11])}, [50, 51]))
+    assert [118, 98] == sums()
+
+
+@pytest.fixture
+def flushed(bench_over):
+    bench = bench_over(statistics_rows=2)
+    bench.device("root.sg.d", s=I)
+    bench.write(tablet("root.sg.d", {"s": (I, [10, 20, 30, 40])}, [1, 2, 3, 4]))
+    bench.flush()
+    return bench
+
+
+def last_value(bench, bounds=EVER):
+    first = np.zeros(1, np.int64)
+    found = LastPoints(SeriesTable(["root.sg.d"], [("s", I)], first, first))
+    LastPointSearch(found, bench.store.open_devices, *bounds, lambda: None).run(first)
+    return found.values[I][found.is_found].tolist()
+
+
+def test_statistics_give_the_last_value_after_a_deletion_of_earlier_ones(flushed, monkeypatch):
+    flushed.write(DeletePlan(3, "root.sg.d", 2))
+    monkeypatch.delattr(FileReader, "whole_columns")
+    assert [40] == last_value(flushed)
+
+
+def test_a_deletion_spares_a_later_file_that_another_one_affects(flushed):
+    flushed.write(DeletePlan(4, "root.sg.d", 3), tablet("root.sg.d", {"s": (I, [31, 41])}, [3, 4]))
+    flushed.flush()
+    flushed.write(DeletePlan(4, "root.sg.d", 4))
+    assert [31] == last_value(flushed)
+
+
+def test_statistics_give_no_last_value_that_is_deleted_or_not_wanted(flushed):
+    flushed.write(DeletePlan(1, "root.sg.d", 1))
+    assert [30] == last_value(flushed, (0, 3))
+    flushed.write(DeletePlan(4, "root.sg.d.s", 3))
+    assert [20] == last_value(flushed)
