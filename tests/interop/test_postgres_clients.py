@@ -50,6 +50,8 @@ def url(pg_port):
         (r"\dn", ["lab|root", "works|root"]),
         (r"\l", ["lab|root|UTF8|C|C||libc|", "works|root|UTF8|C|C||libc|"]),
         (r"\du", ["root||{}"]),
+        (r"\dp press", ["works|press|table|||"]),
+        (r"\dconfig timezone", ["timezone|UTC"]),
         (r"\dv", []),
         (r"\di", []),
         (r"\df", []),
@@ -58,7 +60,7 @@ def url(pg_port):
 )
 def test_psql(url, command, lines):
     # The columns of \l and \du depend on the version of psql, so only the first ones are compared.
-    width = {r"\l": 5, r"\du": 1}.get(command)
+    width = {r"\l": 3, r"\du": 1}.get(command)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PG")}
     done = subprocess.run(
         ["psql", url, "-XAtc", command], env=environment, capture_output=True, text=True, timeout=TALK_S, check=False

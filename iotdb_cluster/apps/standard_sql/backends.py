@@ -29,6 +29,8 @@ class Activity(NamedTuple):
     started_at: datetime | None = None
     started_at_s: float = 0.0
     """The same by the monotonic clock."""
+    transaction_started_at: datetime | None = None
+    """Outside a transaction block, that is the start of the running request."""
 
 
 @dataclass(eq=False)
@@ -50,6 +52,7 @@ class Backend:
     activity: Activity = field(default_factory=lambda: Activity(IDLE, datetime.now(UTC)))
     termination: PgError | None = None
     """Why the connection must end."""
+    has_ended: threading.Event = field(default_factory=threading.Event)
     _stopped: tuple[str, PgError] | None = None
     """The id of the last statement that was stopped, and the reason."""
     _statement_numbers: Iterator[int] = field(default_factory=lambda: itertools.count(1))
@@ -60,7 +63,8 @@ class Backend:
         if (self.activity.state, self.activity.statement) != (ACTIVE, statement):
             now = datetime.now(UTC)
             query_id = f"{now:%Y%m%d_%H%M%S}_pg{self.pid}_{next(self._statement_numbers)}"
-            self.activity = Activity(ACTIVE, now, statement, query_id, now, time.monotonic())
+            begun_at = self.activity.transaction_started_at or now
+            self.activity = Activity(ACTIVE, now, statement, query_id, now, time.monotonic(), begun_at)
         elif self._stopped is not None and self._stopped[0] == self.activity.query_id:
             self.stop_step(self._stopped[1])
 
@@ -70,7 +74,10 @@ class Backend:
         self.stop_step(reason)
 
     def note_idle(self, state: str) -> None:
-        self.activity = self.activity._replace(state=state, changed_at=datetime.now(UTC))
+        begun_at = None if state == IDLE else self.activity.transaction_started_at
+        self.activity = self.activity._replace(
+            state=state, changed_at=datetime.now(UTC), transaction_started_at=begun_at
+        )
 
     def cancel(self) -> None:
         self.stop_statement(PgError(SqlState.QUERY_CANCELED, "canceling statement due to user request"))
@@ -99,6 +106,7 @@ class Backends:
         finally:
             with self._guard:
                 del self._by_pid[backend.pid]
+            backend.has_ended.set()
 
     @contextmanager
     def holding(self, pid: int) -> Iterator[Backend | None]:

@@ -4,6 +4,9 @@ from dataclasses import dataclass, replace
 
 import pyarrow as pa
 
+SERVER_MAJOR = 18
+"""The release of PostgreSQL that the port reports. Tools choose their queries by it, and refuse old ones."""
+
 VARIABLE_SIZE = -1
 ARRAY_CATEGORY = "A"
 

@@ -11,6 +11,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.backends import Backend
 from iotdb_cluster.apps.standard_sql.catalog.context import Context
+from iotdb_cluster.apps.standard_sql.catalog.names import oid_of
 from iotdb_cluster.apps.standard_sql.catalog.relation import INTEGER, TEXT, Relation, Row
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, function_name
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
@@ -23,17 +24,22 @@ SIGNALS: dict[str, Callable[[Backend], None]] = {
     "pg_terminate_backend": Backend.terminate,
 }
 
+_WAIT_MAX_MS = 1_500
+"""Nothing can interrupt the wait for the end of a connection, and that end takes only moments."""
+
 
 def _connections(context: Context) -> Iterator[Row]:
     for backend in context.backends.of_user("" if context.engine.may_maintain() else context.user):
         activity = backend.activity
         yield {
+            "datid": oid_of(backend.database),
             "datname": backend.database,
             "pid": backend.pid,
             "usename": backend.user,
             "application_name": backend.application_name(),
             "client_addr": backend.address,
             "backend_start": backend.logged_in_at,
+            "xact_start": activity.transaction_started_at,
             "query_start": activity.started_at,
             "state_change": activity.changed_at,
             "state": activity.state,
@@ -76,15 +82,16 @@ class Signals:
         self._defined: set[str] = set()
         self._may_maintain = False
         """Asked anew for each statement that has such a call, so that a REVOKE takes effect."""
+        self._wait_ms = 0
 
     def rewritten_call(self, node: exp.Expr) -> exp.Expr:
         name = function_name(node)
-        if len(node.expressions) != 1:
-            raise PgError(SqlState.UNDEFINED_FUNCTION, f"the function {name} takes one argument: the pid")
+        self._wait_ms = _timeout_ms(node)
         # DuckDB chooses the order of conditions, so another condition would not protect a connection.
         if node.find_ancestor(exp.Where, exp.Having, exp.Join, exp.Order, exp.Group, exp.Filter):
             raise PgError(SqlState.FEATURE_NOT_SUPPORTED, f"{name} can only stand in the SELECT list: move it there")
         self._refuse_limit(node)
+        _refuse_unused_result(node)
         self._may_maintain = self._context.engine.may_maintain()
         if name not in self._defined:
             self._context.engine.define_action(name, partial(self._send, name))
@@ -120,4 +127,47 @@ class Signals:
                 raise refusal
             SIGNALS[name](target)
         log.info("backend_stopped", function=name, user=own.user, address=own.address, pid=pid, owner=target.user)
-        return True
+        return not self._wait_ms or target is own or target.has_ended.wait(self._wait_ms / 1_000)
+
+
+def _timeout_ms(node: exp.Expr) -> int:
+    """How long `pg_terminate_backend(pid, timeout)` waits for the end of the connection."""
+    name, arguments = function_name(node), node.expressions
+    if len(arguments) == 1:
+        return 0
+    if len(arguments) != 2 or name != "pg_terminate_backend":
+        raise PgError(
+            SqlState.UNDEFINED_FUNCTION, f"the function {name} takes a pid, and pg_terminate_backend a timeout"
+        )
+    timeout = arguments[1].expression if isinstance(arguments[1], exp.Kwarg) else arguments[1]
+    while isinstance(timeout, exp.Cast | exp.Paren):
+        timeout = timeout.this
+    if isinstance(timeout, exp.Null):
+        # A parameter is null until it is bound.
+        return 0
+    if not (isinstance(timeout, exp.Literal) and timeout.name.isascii() and timeout.name.isdigit()):
+        raise PgError(
+            SqlState.FEATURE_NOT_SUPPORTED, f"the timeout of {name} must be a constant number of milliseconds"
+        )
+    return min(int(timeout.name[:18]), _WAIT_MAX_MS)
+
+
+def _refuse_unused_result(node: exp.Expr) -> None:
+    """DuckDB does not compute a column of a subquery that nothing uses. Tools wrap a query in `SELECT * FROM`."""
+    carrier: exp.Expr = node
+    while (query := carrier.parent_select) is not None and (outer := query.parent_select) is not None:
+        while carrier.parent is not query and carrier.parent is not None:
+            carrier = carrier.parent
+        if not isinstance(query.find_ancestor(exp.From, exp.CTE, exp.Select), exp.From | exp.CTE):
+            carrier = query
+            continue
+        name = carrier.alias_or_name
+        users = (item for item in outer.expressions if isinstance(item, exp.Star) or _uses(item, name))
+        if (user := next(users, None)) is None:
+            text = f"nothing uses the result of {function_name(node)} in its subquery: call it in the outermost SELECT"
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, text)
+        carrier = user
+
+
+def _uses(item: exp.Expr, name: str) -> bool:
+    return any(column.is_star or column.name == name for column in item.find_all(exp.Column))

@@ -10,6 +10,7 @@ from iotdb_cluster.apps.standard_sql.catalog.names import KEYWORDS, PG_CATALOG, 
 from iotdb_cluster.apps.standard_sql.catalog.pg_catalog import RELATION_NAMES
 from iotdb_cluster.apps.standard_sql.engine.templates import cast, filled, function_name
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.pg_types import SERVER_MAJOR
 from iotdb_cluster.version import VERSION
 
 Function = Callable[[Context, Sequence[exp.Expr]], exp.Expr]
@@ -32,7 +33,7 @@ _TEMPLATES = {
     "array_lower": "CASE WHEN len(_0) > 0 AND _1 = 1 THEN 1 END",
     "array_upper": "CASE WHEN len(_0) > 0 AND _1 = 1 THEN CAST(len(_0) AS INTEGER) END",
     "to_regclass": f"(SELECT pg_shortest FROM {RELATION_NAMES} WHERE pg_name = _0)",
-    "current_version": f"'PostgreSQL 14.0 (iotdb-cluster {VERSION})'",
+    "current_version": f"'PostgreSQL {SERVER_MAJOR}.0 (iotdb-cluster {VERSION})'",
     "pg_encoding_to_char": "'UTF8'",
     "pg_client_encoding": "'UTF8'",
     "pg_stat_get_numscans": "CAST(0 AS BIGINT)",
@@ -40,6 +41,7 @@ _TEMPLATES = {
     "pg_is_in_recovery": "false",
     "pg_is_other_temp_schema": "false",
     "pg_advisory_unlock_all": _NULL,
+    "pg_tablespace_location": "''",
     "pg_size_pretty": "CAST(_0 AS TEXT) || ' bytes'",
     **dict.fromkeys(("pg_type_is_visible", "pg_function_is_visible", "pg_collation_is_visible"), "_0 IS NOT NULL"),
     **dict.fromkeys(_DESCRIPTIONS, _NULL),
@@ -78,6 +80,10 @@ def _constant(node: exp.Expr, function: str) -> str | None:
 
 
 def _current_setting(context: Context, arguments: Sequence[exp.Expr]) -> exp.Expr:
+    if arguments[0].find(exp.Column):
+        # The prefix keeps the columns of the lookup from hiding those of the user.
+        lookup = "(SELECT pg_value FROM pg_settings AS settings(pg_name, pg_value) WHERE pg_name = lower(_0))"
+        return filled(lookup, arguments[0])
     name = _constant(arguments[0], "current_setting")
     value = context.variables().get((name or "").lower())
     may_be_missing = exp.true() in arguments[1:]

@@ -7,13 +7,14 @@ from typing import NamedTuple
 from iotdb_cluster.apps.standard_sql.catalog.names import quoted_name
 from iotdb_cluster.apps.standard_sql.engine import Engine
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.apps.standard_sql.pg_types import SERVER_MAJOR
 from iotdb_cluster.apps.standard_sql.protocol.tokens import Kind, tokens_of
 
 VALUE_MAX_CHARACTERS = 10_000
 
 _FIXED = {
-    "server_version": "14.0",
-    "server_version_num": "140000",
+    "server_version": f"{SERVER_MAJOR}.0",
+    "server_version_num": f"{SERVER_MAJOR}0000",
     "server_encoding": "UTF8",
     "integer_datetimes": "on",
     "is_superuser": "off",
@@ -62,6 +63,7 @@ _WITHOUT_EFFECT = {
     "lock_timeout": "0",
     "row_security": "on",
     "synchronous_commit": "on",
+    "transaction_timeout": "0",
     "work_mem": "4MB",
 }
 """Tools set these by themselves."""

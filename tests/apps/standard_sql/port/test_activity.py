@@ -164,6 +164,27 @@ def test_only_the_chosen_connections_get_a_signal(admin, anna):
     assert [(1,)] == rows(anna, "SELECT 1")
 
 
+def test_a_connection_is_found_by_its_database_and_the_start_of_its_transaction(admin, anna):
+    find = """SELECT xact_start < query_start FROM pg_stat_activity JOIN pg_database d ON d.oid = datid
+              WHERE d.datname = 'lab' AND xact_start <= now()"""
+    with anna.transaction():
+        anna.execute("SELECT 1")
+        assert [(True,)] == rows(admin, find)
+    assert [] == rows(admin, find)
+
+
+def test_a_call_in_a_subquery_acts_or_is_refused(port, admin):
+    with port.connect(**ANNA) as doomed:
+        its_row = f"FROM pg_stat_activity WHERE pid = {doomed.info.backend_pid}"
+        stop = f"SELECT pg_terminate_backend(pid, 5000) AS stopped {its_row}"
+        for unused in (f"SELECT count(*) FROM ({stop}) x", f"WITH x AS ({stop}) SELECT 1 FROM x"):
+            with pytest.raises(FeatureNotSupported, match="outermost SELECT"):
+                rows(admin, unused)
+        assert [(1,)] == rows(doomed, "SELECT 1")
+        assert [(True,)] == rows(admin, f"SELECT * FROM ({stop}) x LIMIT 1000")
+        assert [] == rows(admin, f"SELECT pid {its_row}")
+
+
 def test_a_timeout_is_logged_with_its_user(anna):
     with capture_logs() as events, pytest.raises(QueryCanceled):
         anna.execute(f"SET LOCAL statement_timeout = 50; {ENDLESS}")
