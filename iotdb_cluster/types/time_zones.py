@@ -1,11 +1,12 @@
 """The time zone ids of a session. Java's `ZoneId.of` accepts the same ids (docs/internals/wire/client-2020.md)."""
 
 import re
-import zoneinfo
 from datetime import UTC, timedelta, timezone, tzinfo
 from functools import lru_cache
+from zoneinfo import ZoneInfoNotFoundError
 
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.types.zone_rules import named_zone
 
 _OFFSET = re.compile(
     r"(?P<prefix>UTC|GMT|UT)?(?P<sign>[+-])"
@@ -24,8 +25,8 @@ def normalised(zone_id: str) -> str:
     if found := _OFFSET.fullmatch(zone_id):
         return _offset_id(found)
     try:
-        zoneinfo.ZoneInfo(zone_id)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+        named_zone(zone_id)
+    except (ZoneInfoNotFoundError, ValueError, OSError):
         raise _refused(zone_id) from None
     return zone_id
 
@@ -37,7 +38,12 @@ def zone_of(zone_id: str) -> tzinfo:
         return UTC
     if found := _OFFSET.fullmatch(zone_id):
         return timezone(timedelta(seconds=_seconds(found)))
-    return zoneinfo.ZoneInfo(zone_id)
+    return named_zone(zone_id)
+
+
+def has_rules(zone_id: str) -> bool:
+    """False for a fixed offset, which no new version of the rules changes."""
+    return zone_id not in _FIXED and _OFFSET.fullmatch(zone_id) is None
 
 
 def _offset_id(found: re.Match[str]) -> str:

@@ -86,7 +86,7 @@ def query(call: Call) -> Response:
         body = json_of(call)
         limit = field_of(body, "row_limit", int, ROW_LIMIT)
         schema, batches = _started(client, body)
-        return _json_result(schema, batches, limit if limit > 0 else ROW_LIMIT, _time_zone(call))
+        return _json_result(schema, batches, limit if limit > 0 else ROW_LIMIT, _time_zone(call), client.warnings)
 
 
 def tables(call: Call) -> Response:
@@ -156,7 +156,7 @@ def _csv_parts(schema: pa.Schema, batches: Batches, *, time_zone: str, guard: bo
     return csv_of(shown, map(shown_table, batches), guard=guard)
 
 
-def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str) -> Response:
+def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str, warnings: list[str]) -> Response:
     """At most `limit` rows and `JSON_MAX_BYTES` of values, by column. `is_cut` says that the result has more."""
     columns: list[list[str]] = [[] for _ in schema]
     rows_left, bytes_left = limit, JSON_MAX_BYTES
@@ -178,7 +178,8 @@ def _json_result(schema: pa.Schema, batches: Batches, limit: int, time_zone: str
         )
     names, types = json_items(schema.names), json_items([pg_type_of(field.type).sql_name for field in schema])
     values = json_list(list(map(json_list, columns)))
-    text = f'{{"names":[{names}],"types":[{types}],"columns":{values},"is_cut":{json.dumps(is_cut)}}}'
+    notes = f',"warnings":[{json_items(warnings)}]' if warnings else ""
+    text = f'{{"names":[{names}],"types":[{types}],"columns":{values},"is_cut":{json.dumps(is_cut)}{notes}}}'
     return Response(text, media_type="application/json")
 
 

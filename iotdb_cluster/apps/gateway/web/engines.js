@@ -25,7 +25,8 @@ const standard = {
   async run({ sql, database }, { limit, signal }) {
     const result = await request("POST", "/api/standard_sql", { body: { sql, row_limit: limit }, parameters: parametersOf(database), signal });
     const types = result.types.map((type) => SHOWN_TYPES.find(([names]) => names.test(type))?.[1] ?? "TEXT");
-    return { ...result, types, typeNames: result.types, hints: [] };
+    const hints = (result.warnings ?? []).map((warning) => `warning: ${warning}`);
+    return { ...result, types, typeNames: result.types, hints };
   },
   download: ({ sql, database }, name) => saveResponse("/api/standard_sql", { body: { sql }, parameters: parametersOf(database) }, name),
   onlyReads: () => true, // The PostgreSQL port refuses all writes.

@@ -2,7 +2,6 @@
 
 import re
 import shlex
-import zoneinfo
 from collections.abc import Sequence
 from datetime import UTC, datetime, tzinfo
 
@@ -45,6 +44,7 @@ from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import normalised, zone_of
+from iotdb_cluster.types.zone_rules import zone_names
 
 _ELAPSED_UNIT = re.compile(
     r"(?<![^\W_])(?:(?P<ms>ms|msec|millis\w*)|(?P<us>[uµμ]s|micros\w*)|(?P<ns>ns|nanos\w*)|(?P<min>min|minutes?)"
@@ -219,7 +219,7 @@ def _zone_in(heading: str, default: str, file: str) -> str:
     if found := _OFFSET.search(heading):
         return f"{'+' if found[1] == '+' else '-'}{int(found[2]):02}:{found[3] or '00'}" if found[1] else "UTC"
     for name in re.findall(r"[A-Z][a-z]+/[A-Za-z_/]+", heading):
-        if name in zoneinfo.available_timezones():
+        if name in zone_names():
             return str(name)
     own = {datetime(datetime.now(UTC).year, month, 1, tzinfo=zone_of(default)).tzname() for month in (1, 7)}
     names = re.findall(r"(?<![A-Za-z])[A-Z]{3,4}(?![A-Za-z])", heading)

@@ -14,6 +14,7 @@ _NAMES: dict[type[exp.Expr], str] = {
 
 _TYPE_NAMES = {
     "boolean": "bool",
+    "char": "bpchar",
     "smallint": "int2",
     "int": "int4",
     "bigint": "int8",

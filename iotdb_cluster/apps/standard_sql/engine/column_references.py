@@ -1,4 +1,7 @@
-"""Gives each column of a query its listed name, before DuckDB takes the first column that matches in any case."""
+"""Gives each column of a query its listed name, before DuckDB takes the first column that matches in any case.
+
+An outer column also gets the name of its table where DuckDB would take something nearer for it.
+"""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -18,7 +21,37 @@ def written_name(identifier: exp.Expr) -> Written:
 
 
 def with_listed_names(tree: exp.Expr, find: Callable[[exp.Table], Table | pa.Table | None]) -> exp.Expr:
-    """The tree itself if no columns of its tables collide, or else a changed copy. Raises `PgError`."""
+    """The tree itself if DuckDB reads all its names as they are meant, or else a changed copy. Raises `PgError`."""
+    return _with_outer_qualifiers(_without_collisions(tree, find), find)
+
+
+def _with_outer_qualifiers(tree: exp.Expr, find: Callable[[exp.Table], Table | pa.Table | None]) -> exp.Expr:
+    """Name the table of each outer column that an alias or a table of a subquery would hide."""
+    if len(list(tree.find_all(exp.Select))) < 2:
+        return tree
+    copy = tree.copy()
+    scopes = Scopes(copy, lambda node: None if (found := find(node)) is None else found.schema)
+    columns = [column for column in copy.find_all(exp.Column) if not column.table and not column.is_star]
+    hidden = [(column, relations) for column in columns if (relations := scopes.hidden_outer_relations(column))]
+    for number, (column, relations) in enumerate(hidden):
+        if not all(_is_merged_into_first(relation, column.name) for relation in relations[1:]):
+            text = f'column reference "{column.name}" is ambiguous in a subquery: write it with the name of its table'
+            raise PgError(SqlState.AMBIGUOUS_COLUMN, text)
+        if not relations[0].alias_or_name:
+            relations[0].set("alias", exp.TableAlias(this=exp.to_identifier(f"<relation {number}>", quoted=True)))
+        column.set("table", exp.to_identifier(relations[0].alias_or_name, quoted=True))
+    return copy if hidden else tree
+
+
+def _is_merged_into_first(relation: exp.Expr, name: str) -> bool:
+    """True if USING has given a joined relation's column the value of the column before it."""
+    join = relation.parent
+    if not isinstance(join, exp.Join) or join.side in ("RIGHT", "FULL"):
+        return False
+    return join.method == "NATURAL" or any(name.lower() == used.name.lower() for used in join.args.get("using") or ())
+
+
+def _without_collisions(tree: exp.Expr, find: Callable[[exp.Table], Table | pa.Table | None]) -> exp.Expr:
     tables = [found for found in map(find, named_tables(tree)) if isinstance(found, Table)]
     contested = {name for table in tables for name in table.names.contested}
     if not contested:

@@ -49,6 +49,8 @@ _ARROW_TYPES = {
 }
 """The types that a result may have, besides decimals and lists."""
 
+_INTERVAL_MAX_HOURS = 2_562_046
+
 _WIDER_TYPES = {
     "tinyint": "SMALLINT",
     "utinyint": "SMALLINT",
@@ -93,7 +95,7 @@ _OWN_MESSAGES = {
 """DuckDB's messages for these states recommend settings that users cannot change."""
 
 _UNKNOWN_COLUMN = re.compile(r'(?:Referenced column|does not have a column named) "(.*?)"')
-_UNKNOWN_FUNCTION = re.compile(r"Function with name (.*) does not exist")
+_UNKNOWN_FUNCTION = re.compile(r'Function with name "?(.*?)"? (?:does not exist|is not in the catalog)')
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,11 +166,18 @@ class Duck:
 
 def with_postgres_types(relation: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRelation:
     """Cast the columns whose types PostgreSQL lacks. The columns lose their names."""
-    casts = [_cast_for(each) for each in relation.types]
-    if not any(casts):
-        return relation
-    columns = [f"CAST(#{at} AS {cast})" if cast else f"#{at}" for at, cast in enumerate(casts, 1)]
-    return relation.project(", ".join(columns))
+    positions = [f"#{number}" for number in range(1, len(relation.types) + 1)]
+    columns = list(map(_for_arrow, positions, relation.types))
+    return relation if columns == positions else relation.project(", ".join(columns))
+
+
+def _for_arrow(column: str, kind: DuckDBPyType) -> str:
+    if kind.id == "interval":
+        # Arrow counts nanoseconds in 64 bits, and DuckDB lets them overflow.
+        refusal = f"error('an interval has more than {_INTERVAL_MAX_HOURS} hours: select its epoch with extract')"
+        return f"CASE WHEN abs(date_part('hour', {column})) > {_INTERVAL_MAX_HOURS} THEN {refusal} ELSE {column} END"
+    cast = _cast_for(kind)
+    return f"CAST({column} AS {cast})" if cast else column
 
 
 def arrow_type(kind: DuckDBPyType) -> pa.DataType:

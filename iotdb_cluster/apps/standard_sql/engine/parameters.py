@@ -10,6 +10,7 @@ import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
+from iotdb_cluster.apps.standard_sql.engine.meanings.casts import INEXACT_TYPE
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER, Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.places import COMPARISONS
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import with_postgres_meanings
@@ -114,6 +115,8 @@ def _constant(parameter: Parameter, *, is_compared: bool = False) -> exp.Expr:
     if is_compared and kind is not None and pa.types.is_decimal(kind) and _SHORT_DECIMAL.fullmatch(constant.name):
         # As a double, a large integer would also equal its neighbours.
         return exp.paren(exp.Literal.number(constant.name), copy=False)
+    if kind is not None and pa.types.is_decimal(kind) and not is_compared:
+        return exp.Cast(this=constant, to=exp.DataType(this=INEXACT_TYPE))
     return constant if kind is None else cast(constant, _type_name(kind))
 
 

@@ -10,7 +10,9 @@ from sqlglot import exp
 from sqlglot.tokens import Token, TokenType  # type: ignore[attr-defined]
 
 from iotdb_cluster.apps.standard_sql.engine.column_names import name_columns
+from iotdb_cluster.apps.standard_sql.engine.ranges import replace_range_tests
 from iotdb_cluster.apps.standard_sql.engine.templates import UNPARSED, function_name
+from iotdb_cluster.apps.standard_sql.engine.zone_warnings import zones_in
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, write_refused
 
 MAX_PARAMETERS = 65_535
@@ -34,6 +36,8 @@ _UNPARSED_FUNCTIONS = frozenset(
 )
 """sqlglot would lose or change arguments of these functions."""
 
+_PRECISION = [TokenType.L_PAREN, TokenType.NUMBER, TokenType.R_PAREN]
+_NO_TYPES = {TokenType.NULL, TokenType.UNION}
 _STRINGS = (TokenType.STRING, TokenType.BYTE_STRING, TokenType.HEREDOC_STRING, TokenType.UNICODE_STRING)
 
 
@@ -44,6 +48,8 @@ class Query:
     tree: exp.Expr
     parameter_count: int
     is_explain: bool = False
+    zones: frozenset[str] = frozenset()
+    """The time zones that it names."""
 
 
 def parse(text: str) -> Query:
@@ -84,7 +90,9 @@ def _query_of(text: str) -> Query:
         tokens.pop()
     _check_first_word(tokens, is_explain=is_explain)
 
-    tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(_prepared(tokens), text)
+    tree, *others = _POSTGRES.parser(max_nodes=_NODES_A_TOKEN * (100 + len(tokens))).parse(
+        _prepared(tokens, text), text
+    )
     if others:
         raise PgError(SqlState.SYNTAX_ERROR, "only one statement is possible here")
     assert tree is not None, "the statement has a first word"
@@ -97,7 +105,8 @@ def _query_of(text: str) -> Query:
         if function_name(function) == "all" and len(function.expressions) == 1:
             function.replace(exp.All(this=exp.Paren(this=function.expressions[0])))
     name_columns(tree, text)
-    return Query(tree, _parameter_count(tree), is_explain)
+    replace_range_tests(tree)
+    return Query(tree, _parameter_count(tree), is_explain, frozenset(zones_in(tree)))
 
 
 def _check_first_word(tokens: Sequence[Token], *, is_explain: bool) -> None:
@@ -124,7 +133,8 @@ def _check_only_reads(tree: exp.Expr) -> None:
         raise PgError(SqlState.SYNTAX_ERROR, "syntax error: the statement is no query")
 
 
-def _prepared(tokens: Sequence[Token]) -> list[Token]:
+def _prepared(tokens: Sequence[Token], text: str) -> list[Token]:
+    _read_prefixed_integers(tokens, text)
     _rename_position_calls(tokens)
     prepared = list(_unqualified(tokens))
     _check_interval_fields(prepared)
@@ -137,7 +147,38 @@ def _prepared(tokens: Sequence[Token]) -> list[Token]:
         if token.token_type is TokenType.ALIAS and following.token_type is TokenType.SELECT:
             # In a query, this can only be the name of a column. Metabase has one.
             following.token_type = TokenType.VAR
-    return prepared
+    return _with_enclosed_constants(prepared)
+
+
+def _read_prefixed_integers(tokens: Sequence[Token], text: str) -> None:
+    """`0x0F` is an integer, and `x'0F'` a string of bits. sqlglot has one kind of token for both."""
+    for token in tokens:
+        base = {TokenType.HEX_STRING: 16, TokenType.BIT_STRING: 2}.get(token.token_type)
+        if base is not None and text[token.start] == "0" and len(token.text) <= 64:
+            token.token_type, token.text = TokenType.NUMBER, str(int(token.text, base))
+
+
+def _with_enclosed_constants(tokens: Sequence[Token]) -> list[Token]:
+    """Put `timestamptz '...'` in parentheses if a cast follows. sqlglot would apply that cast first."""
+    enclosed: list[Token] = []
+    for token, following in zip(tokens, [*tokens[1:], None], strict=True):
+        is_cast = token.token_type in _STRINGS and following is not None and following.token_type is TokenType.DCOLON
+        start = _start_of_type(enclosed) if is_cast else None
+        enclosed.append(token)
+        if start is not None:
+            enclosed.insert(start, Token(TokenType.L_PAREN, "("))
+            enclosed.append(Token(TokenType.R_PAREN, ")"))
+    return enclosed
+
+
+def _start_of_type(tokens: Sequence[Token]) -> int | None:
+    """The position of the name of a type with which the tokens end."""
+    end = len(tokens)
+    if [_word(token) for token in tokens[-3:]] in (["WITH", "TIME", "ZONE"], ["WITHOUT", "TIME", "ZONE"]):
+        end -= 3
+    if end > 3 and [token.token_type for token in tokens[end - 3 : end]] == _PRECISION:
+        end -= 3
+    return end - 1 if end and tokens[end - 1].token_type in _POSTGRES.parser_class.TYPE_TOKENS - _NO_TYPES else None
 
 
 def _rename_position_calls(tokens: Sequence[Token]) -> None:

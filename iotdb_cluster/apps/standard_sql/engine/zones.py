@@ -3,11 +3,11 @@
 from datetime import UTC, datetime
 from functools import cache
 from math import gcd
-from zoneinfo import ZoneInfo, available_timezones
 
 from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.posix_zones import OFFSET_ZONE, fixed_zone
+from iotdb_cluster.types.zone_rules import named_zone, zone_names
 
 _REGULAR_YEARS = range(2012, 2040)
 
@@ -38,7 +38,7 @@ def known_zone(name: str) -> str | None:
 @cache
 def zone_step_us(name: str) -> int:
     """Since `REGULAR_SINCE_US`, the days of a zone begin, and its clocks change, at multiples of this length."""
-    zone = fixed_zone(name) or ZoneInfo(name)
+    zone = fixed_zone(name) or named_zone(name)
     seasons = [datetime(year, month, 1, tzinfo=UTC) for year in _REGULAR_YEARS for month in (1, 7)]
     offsets = {int(offset.total_seconds()) for each in seasons if (offset := each.astimezone(zone).utcoffset())}
     return gcd(HOUR_US, *[offset * SECOND_US for offset in offsets]) if name != "UTC" else DAY_US
@@ -46,4 +46,4 @@ def zone_step_us(name: str) -> int:
 
 @cache
 def _zones() -> dict[str, str]:
-    return {name.lower(): name for name in available_timezones()}
+    return {name.lower(): name for name in zone_names()}

@@ -54,6 +54,8 @@ class ArrowClient:
     def __init__(self, address: Address, is_abandoned: Callable[[], bool] = lambda: False) -> None:
         self._address = address
         self._is_abandoned = is_abandoned
+        self.warnings: list[str] = []
+        """Those that the port has sent so far."""
         with self._as_pg_errors():
             stream = Stream(dial(address, LOGIN_TIMEOUT_S))
             stream.tune()
@@ -127,6 +129,8 @@ class ArrowClient:
         message = self._channel.receive(MESSAGE_MAX_BYTES, ends_at_s)
         if message.kind == FromServer.ERROR:
             raise error_in(message.body)
+        if message.kind == FromServer.NOTICE:
+            self.warnings.append(error_in(message.body).message)
         return message
 
     def _has_message(self, ends_at_s: float) -> bool:

@@ -7,6 +7,8 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.catalog.catalog import reads_only_catalog
 from iotdb_cluster.apps.standard_sql.engine import Engine, Parameter, Query, Rows, parse
+from iotdb_cluster.apps.standard_sql.engine.zone_warnings import warning_about
+from iotdb_cluster.apps.standard_sql.engine.zones import known_zone
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.apps.standard_sql.pg_types import pg_type_of
 from iotdb_cluster.apps.standard_sql.protocol import commands
@@ -153,8 +155,17 @@ class SqlSession:
     def _query(self, query: Query, parameters: Sequence[Parameter]) -> Outcome:
         is_light = reads_only_catalog(query.tree)
         with self.guard.step(is_light=is_light):
+            warnings = self._zone_warnings(query, parameters)
             rows = self._engine.execute(query, parameters)
+        for warning in warnings:
+            self._warn(warning)
         return Outcome("SELECT {}", RowStream(rows.schema, self._guarded_batches(rows, is_light=is_light), rows.close))
+
+    def _zone_warnings(self, query: Query, parameters: Sequence[Parameter]) -> list[str]:
+        """Each query that may be wrong gets them, because a pool shares its connections among many users."""
+        named = [known_zone(parameter.value) for parameter in parameters if isinstance(parameter.value, str)]
+        zones = {self._engine.time_zone, *query.zones, *filter(None, named)}
+        return [warning for zone in sorted(zones) if (warning := warning_about(zone)) is not None]
 
     def _guarded_batches(self, rows: Rows, *, is_light: bool) -> Iterator[pa.RecordBatch]:
         with rows:

@@ -1,7 +1,6 @@
 """Dates, times and intervals as PostgreSQL writes them with the styles `ISO` and `postgres`."""
 
 from datetime import UTC, datetime, timedelta, tzinfo
-from zoneinfo import ZoneInfo
 
 import numpy as np
 import pyarrow as pa
@@ -9,6 +8,7 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.posix_zones import fixed_zone
+from iotdb_cluster.types.zone_rules import named_zone
 
 SECOND_US = 1_000_000
 DAY_S = 86_400
@@ -41,7 +41,8 @@ def _distinct_timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
         return _with_infinities(_clock_texts(finite), numbers)
     if time_zone == "UTC":
         return _with_infinities(pc.binary_join_element_wise(_clock_texts(finite), "+00", ""), numbers)
-    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, fixed_zone(time_zone) or ZoneInfo(time_zone))
+    zone = fixed_zone(time_zone) or named_zone(time_zone)
+    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, zone)
     distinct, positions = np.unique(offsets_s, return_inverse=True)
     suffixes = pa.array(map(_offset_text, distinct.tolist()), pa.string()).take(positions)
     local = _clock_texts(pc.add(finite, offsets_s * SECOND_US))

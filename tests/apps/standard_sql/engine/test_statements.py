@@ -37,6 +37,16 @@ def test_a_description_infers_the_types_of_parameters_and_reads_no_data(lab, mon
     assert pa.schema([("date_trunc", TIMESTAMPTZ), ("?column?", pa.float64()), ("int4", pa.int32())]) == schema
 
 
+def test_a_numeric_parameter_rounds_as_a_numeric(lab):
+    assert [(3, 2)] == lab.rows("SELECT $1::numeric::int, $2::int", Parameter(Decimal("2.5")), Parameter(2.5))
+    assert [(3,)] == lab.rows("SELECT (25 / $1)::int", Parameter(Decimal(10)))
+
+
+def test_an_alias_in_a_subquery_does_not_hide_an_outer_column_from_the_pushdown(lab):
+    inner = "SELECT name AS note FROM (VALUES ('b'), ('it''s')) h(name) WHERE name = note AND name < 'c'"
+    assert [("b",)] == lab.rows(f"SELECT note FROM probe WHERE note IN ({inner})")
+
+
 def test_a_comparison_decides_the_type_of_a_parameter_that_is_also_subtracted(lab):
     query = parse("SELECT time - $1 FROM probe WHERE time > $1")
     assert (TIMESTAMPTZ,) == lab.engine.describe(query).parameters

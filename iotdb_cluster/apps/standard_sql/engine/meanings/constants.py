@@ -8,7 +8,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
 from iotdb_cluster.apps.standard_sql.engine.meanings.array_literals import array_of
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER, Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import NUMBER, unsupported
-from iotdb_cluster.apps.standard_sql.engine.meanings.time_literals import duckdb_time_string
+from iotdb_cluster.apps.standard_sql.engine.meanings.time_literals import duckdb_interval_string, duckdb_time_string
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, without_parentheses
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
@@ -26,12 +26,18 @@ def typed_constant(node: exp.Expr, type_name: str | None, types: Types) -> exp.E
         types.of_parameters.setdefault(constant.meta[PARAMETER], target)
     if target is None or target == type_names.TEXT:
         return node
-    return null_of(target) if isinstance(constant, exp.Null) else _read(constant.name, target)
+    if isinstance(constant, exp.Null):
+        return null_of(target, types)
+    value = _read(constant.name, target)
+    if target == type_names.NUMERIC and types.of(value) == type_names.DOUBLE:
+        return types.noted(value, type_names.inexact())
+    return value
 
 
-def null_of(type_name: str) -> exp.Expr:
+def null_of(type_name: str, types: Types) -> exp.Expr:
     """`type_name` is a result of `postgres_type`."""
-    return cast(exp.Null(), _castable(type_name))
+    null = cast(exp.Null(), _castable(type_name))
+    return types.noted(null, type_names.inexact(0)) if type_name == type_names.NUMERIC else null
 
 
 def _castable(type_name: str) -> str:
@@ -54,6 +60,8 @@ def _read(text: str, type_name: str) -> exp.Expr:
         return _bytes_of(text)
     if type_name in (type_names.DATE, *type_names.TIMESTAMPS):
         text = duckdb_time_string(text, type_name)
+    elif type_name == type_names.INTERVAL:
+        text = duckdb_interval_string(text)
     elif type_name == type_names.BOOLEAN:
         text = {"on": "true", "off": "false"}.get(text.strip().lower(), text.strip())
     return cast(exp.Literal.string(text), _castable(type_name))

@@ -4,6 +4,7 @@
 So no list of functions and operators is needed, and the type is the one that the query will have.
 """
 
+import re
 from collections import deque
 from collections.abc import Callable, Iterable
 
@@ -20,7 +21,7 @@ PARAMETER = "parameter"
 _TYPE = "type"
 """The key under which an expression notes its type. So each part of a query is bound only once."""
 
-_NULL = '"NULL"'
+_DECIMAL = re.compile(r"(\d{1,18})\.(\d{1,18})")
 
 _CAST_TYPES = {
     exp.DType.BOOLEAN: type_names.BOOLEAN,
@@ -67,10 +68,19 @@ class Types:
     def common(self, nodes: Iterable[exp.Expr]) -> str | None:
         """The type that holds the values of all expressions. Constants in quotes count only if there are no others."""
         typed = [node for node in nodes if not is_untyped(node)]
-        names = dict.fromkeys(name for node in typed if (name := self.of(node)) != _NULL)
+        names = dict.fromkeys(name for node in typed if (name := self.of(node)) != type_names.NULL)
         if len(names) <= 1 or None in names:
             return None if None in names else next(iter(names), type_names.TEXT)
-        return self._ask(call("coalesce", *[cast(exp.Null(), name) for name in names if name]))
+        common = self._ask(call("coalesce", *[_null_of(name, is_query=False) for name in names if name]))
+        if common != type_names.DOUBLE or not type_names.FLOATS.isdisjoint(names):
+            return common
+        scales = [scale for name in names if (scale := type_names.scale_of(name)) is not None]
+        return type_names.inexact(max(scales) if len(scales) == len(names) else None)
+
+    def noted(self, node: exp.Expr, name: str) -> exp.Expr:
+        """Give an expression a type that DuckDB does not have."""
+        without_parentheses(node).meta[_TYPE] = name
+        return node
 
     def of_output(self, output: Output) -> str | None:
         if isinstance(output.origin, str):
@@ -98,8 +108,10 @@ class Types:
             return plain_type(node.to) or self._ask(exp.Cast(this=exp.Null(), to=node.to.copy()))
         if node.is_string:
             return type_names.TEXT
-        if isinstance(node, exp.Literal) and node.is_int and len(node.name) < 10:
-            return type_names.INTEGER
+        if isinstance(node, exp.Literal) and node.is_int and len(node.name) < 19:
+            return type_names.INTEGER if int(node.name) < 2**31 else type_names.BIGINT
+        if isinstance(node, exp.Literal) and (digits := _DECIMAL.fullmatch(node.name)):
+            return f"{type_names.NUMERIC}({len(digits[1]) + len(digits[2])},{len(digits[2])})"
         try:
             probe = self._without_columns(node)
         except SqlglotError:
@@ -159,5 +171,5 @@ def _is_replaced(node: exp.Expr) -> bool:
 
 
 def _null_of(name: str, *, is_query: bool) -> exp.Expr:
-    null = exp.Null() if name == _NULL else cast(exp.Null(), name)
+    null = exp.Null() if name == type_names.NULL else cast(exp.Null(), type_names.duckdb_name(name))
     return exp.Select(expressions=[null]) if is_query else null

@@ -3,12 +3,36 @@
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
+from iotdb_cluster.apps.standard_sql.engine.meanings.common_types import convert
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
-from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules, unsupported
-from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, evaluated_once, filled
+from iotdb_cluster.apps.standard_sql.engine.meanings.numerics import integer_in
+from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules, function_in, is_wrapped, unsupported
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, evaluated_once, filled, function_name
 
 _ONE = cast(exp.Literal.number(1), "DECIMAL(38, 0)")
+_ROUNDED_DIGITS_MAX = 18
 _SIGNIFICANT_DIGITS = {type_names.REAL: 6, type_names.DOUBLE: 15}
+
+_OF_TYPE_INTEGER = (
+    exp.Length,
+    exp.BitLength,
+    exp.StrPosition,
+    exp.ArraySize,
+    exp.Ntile,
+    exp.RegexpCount,
+    exp.RegexpInstr,
+)
+_RESULT_TYPES = {
+    **dict.fromkeys(("octet_length", "cardinality"), type_names.INTEGER),
+    "factorial": type_names.decimal(0),
+}
+
+
+def with_result_type(original: exp.Expr, rewritten: exp.Expr) -> exp.Expr:
+    """Some functions have a wider result in DuckDB."""
+    function = function_in(original)
+    kind = type_names.INTEGER if isinstance(function, _OF_TYPE_INTEGER) else _RESULT_TYPES.get(function_name(function))
+    return rewritten if kind is None or is_wrapped(original) else cast(rewritten, kind)
 
 
 def as_numeric(value: exp.Expr) -> exp.Expr:
@@ -38,13 +62,62 @@ def _sum(node: exp.Sum, types: Types) -> exp.Expr:
 def _round(node: exp.Round | exp.Trunc, types: Types) -> exp.Expr:
     """`round` and `trunc` of an integer give no integer."""
     kind, digits = types.of(node.this), node.args.get("decimals")
-    if kind in type_names.INTEGERS:
-        return cast(node, "DOUBLE") if digits is None else as_numeric(node)
-    if kind != type_names.DOUBLE or digits is None:
+    if digits is None:
+        if kind in type_names.FLOATS and isinstance(node, exp.Round):
+            to_even = "CASE WHEN abs(x - trunc(x)) = 0.5 THEN 2 * round(x / 2) ELSE round(x) END"
+            return evaluated_once(to_even, x=cast(node.this, "DOUBLE"))
+        return cast(node, "DOUBLE") if kind in (*type_names.INTEGERS, type_names.REAL) else node
+    if kind in type_names.INTEGERS or type_names.is_numeric(kind):
+        if (count := integer_in(digits)) is not None and abs(count) <= _ROUNDED_DIGITS_MAX:
+            exact = call(node.key, as_numeric(node.this), exp.Literal.number(count))
+            return cast(exact, type_names.decimal(max(0, count)))
+        # The type of a decimal depends on the number of its digits, so that must be a constant.
+        convert(node.this, type_names.DOUBLE)
+    elif kind != type_names.DOUBLE and not type_names.is_inexact(kind):
         return node
     # PostgreSQL rounds the decimal 1.005 up. The nearest double is a little smaller.
     nudged = f"{node.key}(CASE WHEN abs(x) * power(10, digits) < 1e13 THEN x * (1 + 1e-15) ELSE x END, digits)"
     return evaluated_once(nudged, x=node.this, digits=digits)
+
+
+def _whole_number(node: exp.Floor | exp.Ceil, types: Types) -> exp.Expr:
+    if types.of(node.this) == type_names.REAL:
+        convert(node.this, type_names.DOUBLE)
+    return node
+
+
+def _null_if(node: exp.Nullif, types: Types) -> exp.Expr:
+    """The result has the type in which the first argument is compared. So `a / nullif(b, 0.0)` keeps its fraction."""
+    first, second = types.of(node.this), types.of(node.expression)
+    if first in type_names.FLOATS or not type_names.is_number(first):
+        return node
+    if second in type_names.FLOATS:
+        convert(node.this, type_names.DOUBLE)
+    elif first in type_names.INTEGERS and type_names.is_any_numeric(second):
+        node.set("this", as_numeric(node.this))
+    return node
+
+
+def _of_two_integers(node: exp.Anonymous, types: Types) -> exp.Expr:
+    """`gcd` and `lcm` give bigints in DuckDB."""
+    are_short = all(types.of(value) in (type_names.SMALLINT, type_names.INTEGER) for value in node.expressions)
+    return cast(node, type_names.INTEGER) if are_short else node
+
+
+def _hex(node: exp.Anonymous, types: Types) -> exp.Expr:
+    """A negative integer has 8 digits, and a negative bigint 16."""
+    if len(node.expressions) != 1:
+        return node
+    digits = call("lower", call("hex", node.expressions[0]))
+    is_short = types.of(node.expressions[0]) in (type_names.SMALLINT, type_names.INTEGER)
+    return call("right", digits, exp.Literal.number(8)) if is_short else digits
+
+
+def _tile(node: exp.Ntile) -> exp.Expr:
+    """PostgreSQL computes the number of groups for the first row, and DuckDB for each."""
+    if node.this is not None and node.this.find(exp.Column) and not node.this.find(exp.Query):
+        raise unsupported("the number of groups of ntile must not depend on the row: use a constant or a subquery")
+    return node
 
 
 def _sign(node: exp.Sign) -> exp.Expr:
@@ -56,7 +129,8 @@ def _neighbour(node: exp.Lag | exp.Lead, types: Types) -> exp.Expr:
     if (default := node.args.get("default")) is not None:
         common = types.common([node.this, default])
         if common is not None and common != types.of(node.this):
-            node.set("this", cast(node.this, common))
+            node.set("this", cast(node.this, type_names.duckdb_name(common)))
+            types.noted(node.this, common)
     return node
 
 
@@ -78,7 +152,14 @@ def _width_bucket(node: exp.WidthBucket) -> exp.Expr:
 
 
 RULES = Rules(
-    nodes={exp.Sign: _sign, exp.WithinGroup: _percentile, exp.WidthBucket: _width_bucket},
-    functions={("to_hex", 1): lambda number: call("lower", call("hex", number))},
-    typed={exp.Sum: _sum, exp.Round: _round, exp.Trunc: _round, exp.Lag: _neighbour, exp.Lead: _neighbour},
+    nodes={exp.Ntile: _tile, exp.Sign: _sign, exp.WithinGroup: _percentile, exp.WidthBucket: _width_bucket},
+    typed={
+        exp.Sum: _sum,
+        exp.Nullif: _null_if,
+        "to_hex": _hex,
+        **dict.fromkeys((exp.Round, exp.Trunc), _round),
+        **dict.fromkeys((exp.Floor, exp.Ceil), _whole_number),
+        **dict.fromkeys((exp.Lag, exp.Lead), _neighbour),
+        **dict.fromkeys(("gcd", "lcm"), _of_two_integers),
+    },
 )

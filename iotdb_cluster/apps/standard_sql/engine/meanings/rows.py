@@ -68,6 +68,13 @@ def _json_aggregate(node: exp.JSONArrayAgg) -> exp.Expr:
     raise PgError(SqlState.UNDEFINED_FUNCTION, "function json_agg does not exist: use to_json(array_agg(value))")
 
 
+def _position_in_array(node: exp.ArrayPosition) -> exp.Expr:
+    if node.args.get("zero_based") is not None:
+        # sqlglot takes the third argument for an option of another dialect.
+        raise unsupported("array_position takes no start: search a slice, such as a[3:]")
+    return node
+
+
 def _column(node: exp.Column, types: Types) -> exp.Expr:
     """`works.press.time`. A table keeps its name as an alias, which has no schema."""
     spellings = sorted({output.name for output in next(types.scopes.candidates(node), ())})
@@ -84,6 +91,7 @@ RULES = Rules(
     nodes={
         exp.EQ: _equality,
         exp.NEQ: _equality,
+        exp.ArrayPosition: _position_in_array,
         exp.Fetch: _fetch,
         exp.Is: _null_test,
         exp.JSONArrayAgg: _json_aggregate,

@@ -12,6 +12,8 @@ from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 NUMBER = re.compile(r"-?\d+(\.\d+)?")
 
+_WRAPPERS = (exp.Window, exp.Filter, exp.WithinGroup, exp.IgnoreNulls, exp.RespectNulls)
+
 
 class Rules(NamedTuple):
     """A rule returns the replacement of an expression, whose parts are rewritten already."""
@@ -40,6 +42,26 @@ def named_arguments(node: exp.Anonymous, names: Sequence[str]) -> dict[str, exp.
             raise PgError(SqlState.UNDEFINED_FUNCTION, f"{function_name(node)} takes the arguments {', '.join(names)}")
         given[name] = argument.expression if is_named else argument
     return given
+
+
+def is_wrapped(node: exp.Expr) -> bool:
+    """True for a call that OVER, FILTER or the like follows. Nothing may come between the two."""
+    return isinstance(node.parent, _WRAPPERS) and node.arg_key == "this"
+
+
+def function_in(node: exp.Expr) -> exp.Expr:
+    """A call without its OVER, FILTER and the like."""
+    while isinstance(node, _WRAPPERS) and isinstance(node.this, exp.Expr):
+        node = node.this
+    return node
+
+
+def aggregated_value(function: exp.Expr) -> exp.Expr:
+    """The first argument of a call, without DISTINCT and ORDER BY."""
+    value: exp.Expr = function.this or exp.Null()
+    while isinstance(value, exp.Order | exp.Distinct | exp.IgnoreNulls | exp.RespectNulls):
+        value = value.expressions[0] if isinstance(value, exp.Distinct) else value.this
+    return value
 
 
 def string_in(node: exp.Expr) -> str | None:

@@ -64,6 +64,26 @@ class Scopes:
                 yield found
             number = self._scopes[number].outer
 
+    def hidden_outer_relations(self, column: exp.Column) -> list[exp.Expr]:
+        """The relations of an outer query that have a column, if a nearer alias or table has the same name.
+
+        DuckDB prefers those. In PostgreSQL, an alias counts only as a whole item of ORDER BY, GROUP BY or DISTINCT ON.
+        """
+        name = column.name.lower()
+        is_hidden = False
+        for select, relations in _selects_around(column):
+            owners = [one for one in relations if any(name == output.name.lower() for output in self._renamed(one))]
+            if owners or not all(map(self.outputs, relations)):
+                return owners if is_hidden else []
+            aliases = [item.alias.lower() for item in select.expressions]
+            if name in aliases and _is_key_of(select, column):
+                return []
+            is_hidden |= name in aliases or name in map(_name_of, _relations_of(select))
+            is_hidden |= any(
+                name == output.name.lower() for one in _relations_of(select) for output in self._renamed(one)
+            )
+        return []
+
     def outputs(self, query: exp.Expr) -> list[Output]:
         """The columns of a query, or of anything in FROM before its alias renames them."""
         if id(query) not in self._outputs:
@@ -150,6 +170,31 @@ def parts_of(node: exp.Expr) -> list[exp.Expr]:
         parts.append(node.expression)
         node = node.this
     return [node, *reversed(parts)]
+
+
+def _selects_around(column: exp.Expr) -> Iterator[tuple[exp.Select, list[exp.Expr]]]:
+    """From the innermost one, each with those of its relations that the column may name."""
+    path = [column]
+    while (parent := path[-1].parent) is not None:
+        if isinstance(parent, exp.SetOperation) and path[-1].arg_key == "order":
+            return
+        if isinstance(parent, exp.Select):
+            relations = list(_relations_of(parent))
+            inside = {id(node) for node in path}
+            at = next((at for at, relation in enumerate(relations) if id(relation) in inside), None)
+            if isinstance(path[-1], exp.With):
+                relations = []
+            elif at is not None:
+                relations = [] if isinstance(relations[at], exp.Subquery | exp.Values) else relations[:at]
+            yield parent, relations
+        path.append(parent)
+
+
+def _is_key_of(select: exp.Select, column: exp.Expr) -> bool:
+    clause = column.parent
+    while isinstance(clause, exp.Ordered | exp.Tuple | exp.Paren | exp.Rollup | exp.Cube | exp.GroupingSets):
+        clause = clause.parent
+    return isinstance(clause, exp.Order | exp.Group | exp.Distinct) and clause.parent is select
 
 
 def _selected(item: exp.Expr) -> Output:

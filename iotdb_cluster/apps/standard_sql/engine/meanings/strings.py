@@ -7,6 +7,8 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules, string_in, unsupported
 from iotdb_cluster.apps.standard_sql.engine.templates import (
     call,
+    cast,
+    evaluated_once,
     filled,
 )
 
@@ -86,12 +88,32 @@ def _substring(node: exp.Substring) -> exp.Expr:
     return call("substring", node.this, first, filled("CASE WHEN _0 < _1 THEN 0 ELSE _0 - _1 END", end, first))
 
 
+def _split(node: exp.StringToArray) -> exp.Expr:
+    """DuckDB splits at each character for an empty separator, and PostgreSQL for null."""
+    if node.args.get("null") is not None:
+        raise unsupported("string_to_array takes a string and a separator: use nullif on its elements")
+    if isinstance(node.parent, exp.Table | exp.Lateral):
+        # Tools have this call in FROM, where `relations` must still recognize it.
+        return node
+    parts = "CASE WHEN s = '' THEN [] WHEN d = '' AND s IS NOT NULL THEN [s] ELSE string_split(s, coalesce(d, '')) END"
+    return evaluated_once(parts, s=cast(node.this, "TEXT"), d=cast(node.expression or exp.Null(), "TEXT"))
+
+
+def _overlay(node: exp.Overlay) -> exp.Expr:
+    length = node.args.get("for_") or call("length", node.expression.copy())
+    start = node.args["from_"]
+    rest = _substring(exp.Substring(this=node.this.copy(), start=filled("_0 + _1", start, length)))
+    return filled("substring(_0, 1, _1 - 1) || _2 || _3", node.this, start, node.expression, rest)
+
+
 RULES = Rules(
     nodes={
         exp.Like: _like,
         exp.ILike: _like,
         exp.SimilarTo: _similar_to,
         exp.Substring: _substring,
+        exp.StringToArray: _split,
+        exp.Overlay: _overlay,
         exp.RegexpLike: _regular_expression,
         exp.RegexpILike: _regular_expression,
         exp.RegexpReplace: _replacement,

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.templates import call, cast
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, evaluated_once
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _NUMBERS = {
@@ -33,6 +33,18 @@ _NUMBERS = {
 }
 _WORDS = {"FMMonth": "%B", "FMDay": "%A", "Month": "%B", "Day": "%A", "Mon": "%b", "Dy": "%a", "AM": "%p", "PM": "%p"}
 """The case of these patterns is that of the result."""
+
+_INTERVAL_FIELDS = {
+    "%Y": ("year", 4),
+    "%m": ("month", 2),
+    "%d": ("day", 2),
+    "%H": ("hour", 2),
+    "%M": ("minute", 2),
+    "%S": ("second", 2),
+    "%g": ("millisecond", 3),
+    "%f": ("microsecond", 6),
+}
+"""The codes that an interval has, with their fields and the least number of their digits."""
 
 _PADDED = ("Month", "Day")
 _PADDED_LENGTH = 9
@@ -69,6 +81,27 @@ def formatted_time(time: exp.Expr, text: str) -> exp.Expr:
         return cast(exp.Null(), "TEXT")
     strings = [_formatted_run(time.copy(), run) for run in runs]
     return exp.paren(reduce(lambda left, right: exp.DPipe(this=left, expression=right), strings), copy=False)
+
+
+def formatted_interval(interval: exp.Expr, text: str) -> exp.Expr:
+    """`to_char` of an interval or a time of day. Hours may exceed 24, and each negative field has a sign."""
+    strings = []
+    for code, _ in _parts_of(text):
+        field, digits = _INTERVAL_FIELDS.get(code.replace("%-", "%"), (None, 0))
+        if field is not None:
+            number = f"\"date_part\"('{field}', i)" + (f" % {10**digits}" if code in ("%g", "%f") else "")
+            padding = "" if "-" in code else f"0{digits}"
+            padded = f"CASE WHEN {number} < 0 THEN '-' ELSE '' END || printf('%{padding}d', abs({number}))"
+            # In these fields, a sign counts as one of the digits.
+            strings.append(f"printf('%{padding}d', {number})" if code in ("%d", "%g", "%f") else padded)
+        elif code.replace("%%", "").startswith("%"):
+            message = f'the format "{text}" is not supported for an interval: use YYYY, MM, DD, HH24, MI, SS, MS and US'
+            raise PgError(SqlState.FEATURE_NOT_SUPPORTED, message)
+        else:
+            strings.append(exp.Literal.string(code.replace("%%", "%")).sql("duckdb"))
+    if not strings:
+        return cast(exp.Null(), "TEXT")
+    return evaluated_once(f"CASE WHEN i IS NOT NULL THEN {' || '.join(strings)} END", i=interval)
 
 
 def _formatted_run(time: exp.Expr, run: _FormatPart) -> exp.Expr:

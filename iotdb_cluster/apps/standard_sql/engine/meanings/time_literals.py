@@ -62,6 +62,11 @@ def duckdb_time_string(text: str, type_name: str) -> str:
     return f"{found['date']} {clock}{seconds}{zone if type_name == TIMESTAMPTZ else ''}"
 
 
+def duckdb_interval_string(text: str) -> str:
+    """DuckDB takes no plus sign, and no space after a minus sign."""
+    return re.sub(r"(?<![\d:.])([-+]) *(?=[\d.])", lambda sign: " -" if sign[1] == "-" else " ", text).strip()
+
+
 def _zone_suffix(zone: str | None) -> str | None:
     if zone is None:
         return ""

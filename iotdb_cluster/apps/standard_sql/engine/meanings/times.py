@@ -6,18 +6,18 @@ from datetime import datetime
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
+from iotdb_cluster.apps.standard_sql.engine.meanings.common_types import convert
 from iotdb_cluster.apps.standard_sql.engine.meanings.constants import typed_constant
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types, is_untyped
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import NUMBER, Rules, named_arguments, string_in, unsupported
-from iotdb_cluster.apps.standard_sql.engine.meanings.time_formats import formatted_time, parsed_time
-from iotdb_cluster.apps.standard_sql.engine.meanings.time_literals import checked_zone
+from iotdb_cluster.apps.standard_sql.engine.meanings.time_formats import formatted_interval, formatted_time, parsed_time
+from iotdb_cluster.apps.standard_sql.engine.meanings.time_literals import checked_zone, duckdb_interval_string
 from iotdb_cluster.apps.standard_sql.engine.templates import (
     call,
     cast,
     evaluated_once,
     filled,
     function_name,
-    put,
     without_parentheses,
 )
 
@@ -52,6 +52,13 @@ _INTERVAL_PARTS = {
 _SECONDS = {"second": "1e6", "millisecond": "1e3", "microsecond": "1"}
 """These fields include the fraction of the second. The numbers are their microseconds."""
 
+_FRACTION_SCALES = {"epoch": 6, "second": 6, "millisecond": 3, "microsecond": 0, "julian": None}
+"""The fields that `extract` computes as doubles, with their decimals."""
+
+_ONLY_TIMES = "to_char formats only times: use round(value, digits) for a number"
+
+_LONG_UNITS = ("century", "centuries", "millennium", "millennia")
+
 _SHORT_UNITS = {
     **dict.fromkeys(("h", "hr", "hrs"), "hour"),
     **dict.fromkeys(("m", "min", "mins"), "minute"),
@@ -79,6 +86,21 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
     return tree
 
 
+def operation(node: exp.Expr, types: Types) -> exp.Expr:
+    """An arithmetic operator with an operand that is no number."""
+    if isinstance(node, exp.Add | exp.Sub):
+        return _sum_or_difference(node, types)
+    return _product(node, types) if isinstance(node, exp.Mul) else _division(node, types)
+
+
+def _product(node: exp.Mul, types: Types) -> exp.Expr:
+    """DuckDB multiplies an interval only by integers of 32 bits."""
+    for factor in (node.this, node.expression):
+        if types.of(factor) in (type_names.BIGINT, type_names.HUGEINT):
+            convert(factor, type_names.DOUBLE)
+    return node
+
+
 def _sum_or_difference(node: exp.Add | exp.Sub, types: Types) -> exp.Expr:
     if isinstance(node.this, exp.Literal) or isinstance(node.expression, exp.Literal):
         return node
@@ -93,6 +115,8 @@ def _sum_or_difference(node: exp.Add | exp.Sub, types: Types) -> exp.Expr:
         return evaluated_once(template, t=left, i=right)
     if kinds == (type_names.DATE, type_names.DATE):
         return cast(node, "INTEGER")
+    if kinds == (type_names.TIME, type_names.TIME) and isinstance(node, exp.Sub):
+        return filled("to_microseconds(epoch_us(_0) - epoch_us(_1))", left, right)
     are_times = set(kinds) <= {type_names.DATE, *type_names.TIMESTAMPS}
     if isinstance(node, exp.Sub) and are_times and type_names.TIMESTAMPTZ in kinds:
         # DuckDB subtracts times by the calendar, so that a day of 23 hours would count as 24.
@@ -107,9 +131,9 @@ def _has_one_unit(interval: exp.Expr) -> bool:
     return is_constant and re.fullmatch(r"-?\d+ ?[A-Za-z]+", constant.this.name) is not None
 
 
-def _division(node: exp.Div, types: Types) -> exp.Expr:
+def _division(node: exp.Expr, types: Types) -> exp.Expr:
     """With integer division, DuckDB cannot divide an interval. A product keeps its days apart from its hours."""
-    if types.of(node.this) != type_names.INTERVAL:
+    if not isinstance(node, exp.Div) or types.of(node.this) != type_names.INTERVAL:
         return node
     factor = filled("1 / CAST(_0 AS DOUBLE)", node.expression)
     return exp.paren(exp.Mul(this=exp.paren(node.this, copy=False), expression=factor), copy=False)
@@ -130,27 +154,64 @@ def _interval(node: exp.Interval) -> exp.Expr:
         raise unsupported("a cast to an interval takes no field: put the unit in the string, as in '5 minutes'")
     if node.this.is_string and isinstance(node.unit, exp.Var) and NUMBER.fullmatch(node.name):
         return exp.Interval(this=exp.Literal.string(f"{node.name} {node.unit.name}"))
+    if node.this.is_string:
+        node.set("this", exp.Literal.string(duckdb_interval_string(node.name)))
     return node
 
 
 def _field_of(field: exp.Expr, value: exp.Expr) -> exp.Expr:
-    """`extract` and `date_part`. DuckDB's result is an integer, so a division would drop the fraction."""
+    """`date_part`. DuckDB's result is an integer, so a division would drop the fraction."""
     name = string_in(field)
     if name is None:
         raise unsupported("the field of date_part must be a constant")
     if (micros := _SECONDS.get(_unit_named(name))) is not None:
         return filled(f"CAST(_0 AS DOUBLE) / {micros}", call("date_part", exp.Literal.string("microsecond"), value))
-    # As a double, the year would become the string '2024.0'.
-    result_type = "DOUBLE" if name.lower() in ("epoch", "julian") else "DECIMAL(38, 0)"
-    return cast(call("date_part", exp.Literal.string(name), value), result_type)
+    return cast(call("date_part", exp.Literal.string(name), value), "DOUBLE")
 
 
-def _extract(node: exp.Extract) -> exp.Expr:
-    return _field_of(exp.Literal.string(node.name), node.expression)
+def _extract(node: exp.Extract, types: Types) -> exp.Expr:
+    """Unlike `date_part`, it gives a numeric."""
+    name, time = _unit_named(node.name), node.expression
+    if name not in _FRACTION_SCALES:
+        return cast(call("date_part", exp.Literal.string(node.name), time), "DECIMAL(18, 0)")
+    scale = 0 if types.of(time) == type_names.DATE else _FRACTION_SCALES[name]
+    return types.noted(_field_of(exp.Literal.string(node.name), time), type_names.inexact(scale))
 
 
 def _date_trunc(unit: exp.Expr, time: exp.Expr) -> exp.Expr:
     return call("pg_clock_trunc" if _is_shorter_than_day(unit) else "date_trunc", unit, time)
+
+
+def _truncated_time(node: exp.Anonymous, types: Types) -> exp.Expr:
+    """In PostgreSQL, a century begins with its year 1."""
+    unit, time = (*_dates_as_instants(node, types).expressions, None, None)[:2]
+    is_long = len(node.expressions) == 2 and (string_in(unit) or "").lower() in _LONG_UNITS
+    if not is_long or types.of(time) == type_names.INTERVAL:
+        return node
+    return filled("_0 + INTERVAL '1 year'", call("date_trunc", unit, filled("_0 - INTERVAL '1 year'", time)))
+
+
+def _to_char(node: exp.Anonymous, types: Types) -> exp.Expr:
+    if len(node.expressions) != 2:
+        return node
+    value, text = node.expressions
+    kind = types.of(value)
+    if type_names.is_number(kind):
+        raise unsupported(_ONLY_TIMES)
+    is_interval = kind in (type_names.INTERVAL, type_names.TIME)
+    return (formatted_interval if is_interval else formatted_time)(value, _format(text))
+
+
+def _date_add(node: exp.DateAdd, types: Types) -> exp.Expr:
+    if node.args.get("unit") is not None:
+        raise unsupported("date_add takes no zone: use AT TIME ZONE before and after the addition")
+    return exp.paren(
+        _sum_or_difference(exp.Add(this=cast(node.this, "TIMESTAMPTZ"), expression=node.expression), types)
+    )
+
+
+def _local_time(time: exp.Expr) -> exp.Expr:
+    raise unsupported("timezone takes a zone and a time: for the offset of a time, use extract(timezone FROM time)")
 
 
 def _date_trunc_in_zone(unit: exp.Expr, time: exp.Expr, zone: exp.Expr) -> exp.Expr:
@@ -180,10 +241,12 @@ def _date_bin(width: exp.Expr, time: exp.Expr, origin: exp.Expr) -> exp.Expr:
 
 def _dates_as_instants(node: exp.Expr, types: Types) -> exp.Expr:
     """Where a function needs a time, PostgreSQL takes a date's midnight in the zone, and DuckDB one without a zone."""
-    for argument in list(node.iter_expressions()):
-        if types.of(argument) == type_names.DATE:
-            key, index = argument.arg_key or "", argument.index
-            put(node, key, index, cast(argument, "TIMESTAMPTZ"))
+    arguments = list(node.iter_expressions())
+    kinds = [types.of(argument) for argument in arguments]
+    is_local = type_names.TIMESTAMP in kinds and type_names.TIMESTAMPTZ not in kinds
+    for argument, kind in zip(arguments, kinds, strict=True):
+        if kind == type_names.DATE:
+            convert(argument, "TIMESTAMP" if is_local else "TIMESTAMPTZ")
     return node
 
 
@@ -192,7 +255,7 @@ def _format(node: exp.Expr) -> str:
     if text is None:
         raise unsupported("the format of a time must be a constant")
     if re.fullmatch(r"(FM)?[.,DGS ]*[09][09.,DGS ]*", text):
-        raise unsupported("to_char formats only times: use round(value, digits) for a number")
+        raise unsupported(_ONLY_TIMES)
     return text
 
 
@@ -222,7 +285,6 @@ def _first_or_last(node: exp.First | exp.Last) -> exp.Expr:
 RULES = Rules(
     nodes={
         exp.Interval: _interval,
-        exp.Extract: _extract,
         exp.AtTimeZone: _at_time_zone,
         exp.First: _first_or_last,
         exp.Last: _first_or_last,
@@ -234,20 +296,21 @@ RULES = Rules(
         ("date_bin", 3): _date_bin,
         ("timezone", 2): lambda zone, time: call("timezone", checked_zone(zone), time),
         ("make_timestamptz", 7): lambda *parts: call("make_timestamptz", *parts[:6], checked_zone(parts[6])),
-        ("to_char", 2): lambda time, text: formatted_time(time, _format(text)),
+        ("timezone", 1): _local_time,
         ("to_date", 2): lambda value, text: cast(parsed_time(value, _format(text)), "DATE"),
         ("to_timestamp", 2): lambda value, text: cast(parsed_time(value, _format(text)), "TIMESTAMPTZ"),
     },
     typed={
-        exp.Add: _sum_or_difference,
-        exp.Sub: _sum_or_difference,
-        exp.Div: _division,
+        exp.Extract: _extract,
+        exp.DateAdd: _date_add,
+        "date_trunc": _truncated_time,
+        "to_char": _to_char,
         "make_interval": _make_interval,
         "json_build_object": _times_in_json,
         "json_build_array": _times_in_json,
         exp.ExplodingGenerateSeries: _dates_as_instants,
         exp.AtTimeZone: _dates_as_instants,
-        **dict.fromkeys(("date_trunc", "date_bin", "timezone"), _dates_as_instants),
+        **dict.fromkeys(("date_bin", "timezone"), _dates_as_instants),
     },
     macros=_MACROS,
 )

@@ -4,15 +4,29 @@ from functools import partial
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.meanings import casts, numbers, rows, strings, time_buckets, times
+from iotdb_cluster.apps.standard_sql.engine.meanings import (
+    arithmetic,
+    casts,
+    numbers,
+    numerics,
+    rows,
+    strings,
+    time_buckets,
+    times,
+    value_texts,
+)
+from iotdb_cluster.apps.standard_sql.engine.meanings.common_types import give_common_types
 from iotdb_cluster.apps.standard_sql.engine.meanings.constants import null_of
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER, Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.places import give_types
 from iotdb_cluster.apps.standard_sql.engine.meanings.repetition import RepetitionLimit
+from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules
 from iotdb_cluster.apps.standard_sql.engine.templates import function_name, rewritten
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
-_ALL = (casts.RULES, numbers.RULES, rows.RULES, strings.RULES, times.RULES, time_buckets.RULES)
+_ALL: list[Rules] = [
+    module.RULES for module in (arithmetic, casts, numbers, numerics, rows, strings, times, time_buckets, value_texts)
+]
 _NODES = {kind: rule for rules in _ALL for kind, rule in rules.nodes.items()}
 _FUNCTIONS = {signature: rule for rules in _ALL for signature, rule in rules.functions.items()}
 _TYPED = {key: rule for rules in _ALL for key, rule in rules.typed.items()}
@@ -45,8 +59,17 @@ def with_postgres_meanings(tree: exp.Expr, types: Types) -> exp.Expr:
 
 def _meaning_of(node: exp.Expr, types: Types) -> exp.Expr:
     if isinstance(node, exp.Null) and (known := types.of_parameters.get(node.meta.get(PARAMETER, 0))) is not None:
-        return null_of(known)
+        return null_of(known, types)
     give_types(node, types)
+    give_common_types(node, types)
+    stand_in_type = numerics.stand_in_type(node, types)
+    rewritten_node = numbers.with_result_type(node, _by_its_rule(node, types))
+    if stand_in_type is None:
+        return rewritten_node
+    return numerics.as_stand_in(node, rewritten_node, stand_in_type, types)
+
+
+def _by_its_rule(node: exp.Expr, types: Types) -> exp.Expr:
     typed_rule = _TYPED.get(function_name(node) if isinstance(node, exp.Anonymous) else type(node))
     if typed_rule is not None and (replacement := typed_rule(node, types)) is not node:
         return replacement

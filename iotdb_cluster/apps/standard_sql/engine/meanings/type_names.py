@@ -9,11 +9,19 @@ SMALLINT, INTEGER, BIGINT, HUGEINT = "SMALLINT", "INTEGER", "BIGINT", "HUGEINT"
 REAL, DOUBLE = "FLOAT", "DOUBLE"
 NUMERIC = "DECIMAL"
 """Stands for the decimals of all precisions. The type of an expression has one, as in `DECIMAL(4,2)`."""
+INEXACT = "INEXACT"
+"""Our own name for a double that stands in for a numeric. `INEXACT(2)` is one that has two decimals."""
+NULL, BIT = '"NULL"', "BIT"
 DATE, TIME, INTERVAL = "DATE", "TIME", "INTERVAL"
 TIMESTAMP, TIMESTAMPTZ = "TIMESTAMP", "TIMESTAMP WITH TIME ZONE"
 
 INTEGERS = frozenset({"TINYINT", SMALLINT, INTEGER, BIGINT, HUGEINT, "UTINYINT", "USMALLINT", "UINTEGER", "UBIGINT"})
 TIMESTAMPS = frozenset({TIMESTAMP, TIMESTAMPTZ})
+FLOATS = frozenset({REAL, DOUBLE})
+
+DIGITS_MAX = 38
+"""The precision of DuckDB's largest decimal."""
+_INTEGER_DIGITS = {"TINYINT": 3, SMALLINT: 5, INTEGER: 10, BIGINT: 19, HUGEINT: DIGITS_MAX}
 
 _ARROW_TYPES = {
     BOOLEAN: pa.bool_(),
@@ -49,7 +57,7 @@ def postgres_type(name: str) -> str | None:
     if name.endswith("[]"):
         element = postgres_type(name.removesuffix("[]"))
         return None if element is None else f"{element}[]"
-    if is_numeric(name):
+    if is_any_numeric(name):
         return NUMERIC
     if name in _ARROW_TYPES:
         return name
@@ -65,10 +73,47 @@ def is_numeric(name: str | None) -> bool:
     return name is not None and name.startswith(NUMERIC) and not name.endswith("[]")
 
 
-def decimals_of(name: str | None) -> float | None:
-    """How many digits a number of this type has after its point. None for other types."""
+def is_inexact(name: str | None) -> bool:
+    return name is not None and name.startswith(INEXACT)
+
+
+def is_any_numeric(name: str | None) -> bool:
+    """True if the type is `numeric` in PostgreSQL."""
+    return is_numeric(name) or is_inexact(name)
+
+
+def is_number(name: str | None) -> bool:
+    return name in INTEGERS or name in FLOATS or is_any_numeric(name)
+
+
+def inexact(scale: int | None = None) -> str:
+    return INEXACT if scale is None else f"{INEXACT}({scale})"
+
+
+def decimal(scale: int) -> str:
+    return f"{NUMERIC}({DIGITS_MAX},{scale})"
+
+
+def duckdb_name(name: str) -> str:
+    return DOUBLE if is_inexact(name) else name
+
+
+def scale_of(name: str | None) -> int | None:
+    """The number of decimals of an integer or a numeric, if all its values have the same."""
     if name in INTEGERS:
         return 0
+    if name is None or name == INEXACT or not is_any_numeric(name):
+        return None
+    return int(name.replace("(", ",").rpartition(",")[2].removesuffix(")"))
+
+
+def whole_digits_of(name: str | None) -> int:
+    """How many digits an integer or a decimal may have before its point."""
     if name is not None and is_numeric(name):
-        return int(name.rpartition(",")[2].removesuffix(")"))
-    return float("inf") if name in (REAL, DOUBLE) else None
+        return int(name.partition("(")[2].partition(",")[0]) - (scale_of(name) or 0)
+    return _INTEGER_DIGITS.get(name or "", 20)
+
+
+def decimals_of(name: str | None) -> float | None:
+    """How many digits a number of this type can hold after its point. None for other types."""
+    return float("inf") if name in FLOATS or is_inexact(name) else scale_of(name)
