@@ -6,7 +6,7 @@ from functools import lru_cache
 from hashlib import blake2b
 
 from iotdb_cluster.types.clock_changes import COMPARED_S, LISTED_S, ClockChange, ClockChanges, RecordedRules, change_at
-from iotdb_cluster.types.zone_rules import named_zone, rules_version, zones_in_use
+from iotdb_cluster.zone_rules import named_zone, rules_version, zones_in_use
 
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001
 _SECOND = timedelta(seconds=1)

@@ -6,7 +6,7 @@ from functools import lru_cache
 from zoneinfo import ZoneInfoNotFoundError
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.types.zone_rules import named_zone
+from iotdb_cluster.zone_rules import named_zone
 
 _OFFSET = re.compile(
     r"(?P<prefix>UTC|GMT|UT)?(?P<sign>[+-])"

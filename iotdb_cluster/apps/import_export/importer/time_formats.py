@@ -44,7 +44,7 @@ from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.time_zones import normalised, zone_of
-from iotdb_cluster.types.zone_rules import zone_names
+from iotdb_cluster.zone_rules import zone_names
 
 _ELAPSED_UNIT = re.compile(
     r"(?<![^\W_])(?:(?P<ms>ms|msec|millis\w*)|(?P<us>[uµμ]s|micros\w*)|(?P<ns>ns|nanos\w*)|(?P<min>min|minutes?)"

@@ -7,7 +7,7 @@ from math import gcd
 from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.posix_zones import OFFSET_ZONE, fixed_zone
-from iotdb_cluster.types.zone_rules import named_zone, zone_names
+from iotdb_cluster.zone_rules import named_zone, zone_names
 
 _REGULAR_YEARS = range(2012, 2040)
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 import iotdb_cluster
-from iotdb_cluster.types import zone_rules
+from iotdb_cluster import zone_rules
 from iotdb_cluster.types.recorded_zones import RecordedZone, changes_of, digest_of
-from iotdb_cluster.types.zone_rules import named_zone, rules_version
+from iotdb_cluster.zone_rules import named_zone, rules_version
 
 
 @pytest.fixture
