@@ -11,7 +11,9 @@ import pytest
 
 import iotdb_cluster
 from iotdb_cluster import zone_rules
+from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.types.recorded_zones import RecordedZone, changes_of, digest_of
+from iotdb_cluster.types.time_zones import zone_of
 from iotdb_cluster.zone_rules import named_zone, rules_version
 
 
@@ -26,6 +28,7 @@ def system_files(tmp_path, monkeypatch):
     def use(path):
         zoneinfo.reset_tzpath(path)
         zoneinfo.ZoneInfo.clear_cache(only_keys=["Europe/Berlin"])
+        zone_of.cache_clear()
         zone_rules._system_version.cache_clear()
 
     use([tmp_path])
@@ -38,6 +41,7 @@ def test_the_newer_source_counts(system_files, first_line, hours):
     (system_files / "tzdata.zi").write_text(f"{first_line}\n")
     moment = datetime(2024, 1, 1, tzinfo=named_zone("Europe/Berlin"))
     assert timedelta(hours=hours) == moment.utcoffset() == pickle.loads(pickle.dumps(moment)).utcoffset()
+    assert f"2024-01-01T0{hours}:00:00.000+0{hours}:00" == format_timestamp(1_704_067_200_000, moment.tzinfo)
     assert (hours == 9) == (rules_version() == "2999a")
 
 

@@ -1,18 +1,16 @@
 """Dates, times and intervals as PostgreSQL writes them with the styles `ISO` and `postgres`."""
 
-from datetime import UTC, datetime, timedelta, tzinfo
-
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.client.encoding.time_texts import utc_offsets_s
 from iotdb_cluster.types.posix_zones import fixed_zone
 from iotdb_cluster.zone_rules import named_zone
 
 SECOND_US = 1_000_000
 DAY_S = 86_400
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _FIRST_DAY, _LAST_DAY = -719_162, 2_932_896
 """The years 1 to 9999, in days since 1970."""
 
@@ -42,7 +40,7 @@ def _distinct_timestamp_texts(times: pa.Array, time_zone: str) -> pa.Array:
     if time_zone == "UTC":
         return _with_infinities(pc.binary_join_element_wise(_clock_texts(finite), "+00", ""), numbers)
     zone = fixed_zone(time_zone) or named_zone(time_zone)
-    offsets_s = _offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, zone)
+    offsets_s = utc_offsets_s(finite.fill_null(0).to_numpy() // SECOND_US, zone)
     distinct, positions = np.unique(offsets_s, return_inverse=True)
     suffixes = pa.array(map(_offset_text, distinct.tolist()), pa.string()).take(positions)
     local = _clock_texts(pc.add(finite, offsets_s * SECOND_US))
@@ -100,24 +98,6 @@ def _clock_texts(microseconds: pa.Array) -> pa.Array:
 def _without_trailing_zeros(texts: pa.Array) -> pa.Array:
     """Arrow writes six decimals. The point stops the first step from taking zeros of the seconds."""
     return pc.ascii_rtrim(pc.ascii_rtrim(texts, "0"), ".")
-
-
-def _offsets_s(seconds: np.ndarray, zone: tzinfo) -> np.ndarray:
-    """The zone's offset at each time. Only on a day with a clock change is it looked up for each of them."""
-
-    def offset_s(second: int) -> int:
-        # In some zones, the first and the last day reach into years that Python does not have.
-        second = min(max(second, (_FIRST_DAY + 1) * DAY_S), _LAST_DAY * DAY_S - 1)
-        offset = (_EPOCH + timedelta(seconds=second)).astimezone(zone).utcoffset()
-        return int(offset.total_seconds()) if offset else 0
-
-    days, positions = np.unique(seconds // DAY_S, return_inverse=True)
-    at_start = np.array([offset_s(day * DAY_S) for day in days.tolist()], np.int64)
-    at_end = np.array([offset_s((day + 1) * DAY_S) for day in days.tolist()], np.int64)
-    offsets: np.ndarray = at_start[positions]
-    is_uncertain = (at_start != at_end)[positions]
-    offsets[is_uncertain] = [offset_s(second) for second in seconds[is_uncertain].tolist()]
-    return offsets
 
 
 def _offset_text(offset_s: int) -> str:
