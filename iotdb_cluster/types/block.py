@@ -1,4 +1,4 @@
-"""Blocks: rows of many devices, stored by column."""
+"""Blocks: rows of many devices. A *table* stores them by column, and a *sparse* block lists only their values."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
@@ -85,6 +85,41 @@ class NumberColumns(Sequence[BlockColumn]):
         return repr(tuple(self))
 
 
+CellKind = tuple[DataType, Properties]
+"""The type of a value, and the properties of the series that it may create."""
+
+PLAIN_KINDS: tuple[CellKind, ...] = tuple([(data_type, ()) for data_type in DataType])
+"""The number of each is that of its type."""
+SPECIAL_KINDS_MAX = 256 - len(PLAIN_KINDS)
+
+
+@value
+class CellList:
+    """The values of a sparse block, row by row. It has no cost for a measurement that a row lacks. From format 8 on.
+
+    All numbers are little-endian. `name_of`, `kind_of` and `values` have an item for each value.
+    """
+
+    names: tuple[str, ...]
+    """The measurements, sorted and distinct."""
+    special_kinds: tuple[CellKind, ...]
+    """The kinds with properties. Their numbers follow those of `PLAIN_KINDS`."""
+    ends: Packed
+    """An i32 for each row: the end of its values."""
+    name_of: Packed
+    """An i32: a position in `names`. They ascend within a row, so no row has a measurement twice."""
+    kind_of: Packed
+    """A u8: the number of a kind."""
+    values: Packed
+    """An i64: an integer, 1 for true, the bits of a FLOAT or DOUBLE, or the size of a text."""
+    texts: Packed
+    """All texts, in the order of their values."""
+
+    @property
+    def size_bytes(self) -> int:
+        return len(self.ends) + len(self.name_of) + len(self.kind_of) + len(self.values) + len(self.texts)
+
+
 @value
 class Block:
     """Rows of many devices. Each row has a time and a value in at least one column.
@@ -97,7 +132,7 @@ class Block:
     devices: tuple[str, ...]
     row_ends: Packed
     times: Packed
-    columns: Sequence[BlockColumn]
+    columns: Sequence[BlockColumn] | CellList
     rules: WriteRules = V2020_WRITES
 
     @property
@@ -105,9 +140,26 @@ class Block:
         return len(self.times) // 8
 
     @property
+    def is_sparse(self) -> bool:
+        return type(self.columns) is CellList
+
+    @property
+    def table(self) -> Sequence[BlockColumn]:
+        """The columns of a block that is not sparse."""
+        assert not isinstance(self.columns, CellList), "a sparse block has no columns"
+        return self.columns
+
+    @property
+    def untyped(self) -> list[str]:
+        """The measurements with strings that the leader has yet to convert."""
+        return [] if self.is_sparse else [name for name, data_type, _ in self.heads if data_type is None]
+
+    @property
     def value_bytes(self) -> int:
         """The size of the values in all columns."""
         columns = self.columns
+        if isinstance(columns, CellList):
+            return columns.size_bytes
         return len(columns.values) if type(columns) is NumberColumns else sum([len(each.values) for each in columns])
 
     @property
@@ -117,7 +169,7 @@ class Block:
 
     @property
     def heads(self) -> tuple[ColumnHead, ...]:
-        columns = self.columns
+        columns = self.table
         return columns.heads if type(columns) is NumberColumns else tuple(map(_HEAD_OF, columns))
 
 

@@ -8,6 +8,8 @@ NOT_CHOSEN = "default"
 """The value for `SQL` if the user has chosen no dialect. It means that of 2020, also for nodes that do not know it."""
 WAIT_MAX = "wait_max_ms"
 """The key by which our client says how long an overloaded node may let a request wait."""
+NODE_FORMAT = "newest_format"
+"""With this key, our client asks for the newest format that the node reads. Nodes before format 8 do not answer it."""
 DIALECT_VARIABLE = "IOTDB_DIALECT"
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from iotdb_cluster.apps.gateway.console.import_process import LEAN_LIBRARIES
-from tests.fuzz import import_files, pipes, small_inputs, tablets
+from tests.fuzz import blocks, import_files, pipes, small_inputs, tablets
 
 
 def output_of(module, *arguments):
@@ -25,14 +25,16 @@ def output_of(module, *arguments):
     return json.loads(done.stdout)
 
 
-@pytest.mark.parametrize(("search", "count"), [(import_files, 40), (tablets, 200), (pipes, 300)])
+@pytest.mark.parametrize(("search", "count"), [(import_files, 40), (tablets, 200), (pipes, 300), (blocks, 100)])
 def test_some_mutated_inputs_are_read_or_refused(search, count):
     assert {"read", "refused"} == search.run(count, seed=1).keys()
 
 
 @pytest.mark.long
 @pytest.mark.search
-@pytest.mark.parametrize(("module", "count"), [("import_files", 3_000), ("tablets", 30_000), ("pipes", 30_000)])
+@pytest.mark.parametrize(
+    ("module", "count"), [("import_files", 3_000), ("tablets", 30_000), ("pipes", 30_000), ("blocks", 10_000)]
+)
 def test_many_mutated_inputs_are_read_or_refused(pytestconfig, module, count):
     outcomes = output_of(module, count, pytestconfig.getoption("shuffle") or 2)
     assert ({"read", "refused"}, count) == (outcomes.keys(), sum(outcomes.values()))

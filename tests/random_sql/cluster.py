@@ -12,14 +12,17 @@ from thriftpy2.thrift import TApplicationException, TException
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
+from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.storage.partition.slots import slot_of
+from iotdb_cluster.types.paths import stored_node, stored_path
 from iotdb_cluster.types.schema import DataType
 from tests.nodes.asking import fetch, request
-from tests.nodes.rig import RPC, LoggedIn, code, stock
+from tests.nodes.rig import IDL, RPC, LoggedIn, code, stock
 from tests.nodes.sql_player import Decoded
 from tests.process.clusters import owners_of_slots
 from tests.random_sql.database import Value
 from tests.random_sql.oracle import ZONE
+from tests.storage.timeseries.timeseries_model import sparse_block
 
 NODES = 3
 SETTINGS = {"replica_num": 2}
@@ -117,7 +120,9 @@ class Cluster:
                     raise Refused(f"{found.code}: {found.message}")
             return
         session = self._session(0)
-        if way == "rows":
+        if way == "sparse":
+            codes = self._write_sparse(device, types, rows)
+        elif way == "rows":
             refused = session.insert_rows(*((device, time, plain, list(map(text_of, values))) for time, values in rows))
             codes = {code(status) for status in refused.statusList}
         else:
@@ -129,6 +134,21 @@ class Cluster:
             codes = set(answer.result or [code(answer.status)])
         if codes - {200, EXPIRED}:
             raise Refused(f"{way}: {codes}")
+
+    def _write_sparse(
+        self, device: str, types: tuple[tuple[str, str], ...], rows: tuple[tuple[int, tuple[Value, ...]], ...]
+    ) -> set[int]:
+        """Send a row for each value, as a device does that reports only changes. Returns the status codes."""
+        keys = [(stored_node(name), DataType[data_type]) for name, data_type in types]
+        singles = [
+            (stored_path(device), time, {key: value.encode() if isinstance(value, str) else value})
+            for time, values in rows
+            for key, value in zip(keys, values, strict=True)
+        ]
+        session = self._session(0)
+        request = IDL.InsertBlocksRequest(sessionId=session.id, blocks=[encode_plan(sparse_block("root", singles))])
+        answer = session.client.insertBlocks(request)
+        return {code(each.status) for each in (answer, *answer.refused)}
 
     def restart(self, node: int) -> None:
         local = self._local.nodes[node]
@@ -198,7 +218,7 @@ class Cluster:
         if node not in self._connections:
             stack = ExitStack()
             local = self._local.nodes[node]
-            client = stack.enter_context(stock("TSIService", (local.ip, local.client_port)))
+            client = stack.enter_context(stock("ClientExtension", (local.ip, local.client_port)))
             session = LoggedIn(client)
             session.client.setTimeZone(RPC.TSSetTimeZoneReq(sessionId=session.id, timeZone=str(ZONE)))
             self._connections[node] = stack, session

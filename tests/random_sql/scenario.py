@@ -168,7 +168,7 @@ class _Scenario:
         else:
             times = [self._time() for _ in range(draw.randint(1, 12))]
         rows = tuple((at, tuple(self._value(data_type) for _, data_type in types)) for at in times)
-        way = draw.choice(("tablet", "rows", "INSERT")) if len(rows) < 100 else "tablet"
+        way = draw.choice(("tablet", "rows", "INSERT", "sparse")) if len(rows) < 100 else "tablet"
         if way == "INSERT" and any(at < 0 or float("-inf") in values for at, values in rows):
             way = "rows"  # INSERT has no word for them
         return Write(device, types, rows, way)

@@ -49,7 +49,7 @@ class Create:
 
 @dataclass(frozen=True)
 class Write:
-    """Rows of one device: as a tablet, as a batch of rows of texts, or as an INSERT for each."""
+    """Rows of one device: as a tablet, as a batch of rows of texts, as an INSERT for each, or as a sparse block."""
 
     device: str
     types: tuple[tuple[str, str], ...]

@@ -248,6 +248,21 @@ def widenings_of_format_7(session, turn):
     session.insert_row(f"root.widened.d{turn - 1}", turn - 1, names, [0.5, 1.5, 0.1])
 
 
+def sparse_blocks_of_format_8(session, turn):
+    """Rows with one value each, of all types. The second call has integers that the leader converts."""
+    from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
+
+    numbers = [np.array([turn], dtype) for dtype in (np.bool_, np.int32, np.int64, np.float32, np.float64)]
+    first = dict(zip("bilfdt", [*numbers, [f"round {turn}"]], strict=True))
+    for time, columns in enumerate((first, dict.fromkeys("ifd", numbers[2])), 100 * turn):
+        groups = [
+            DeviceColumns([device], np.array([time + 10 * at]), {name: column})
+            for device in ("root.db5.changes0", "root.db5.changes1")
+            for at, (name, column) in enumerate(columns.items())
+        ]
+        session.insert_columns(groups)
+
+
 if __name__ == "__main__":
     number, turn, address, kept = int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:]
     connect = SessionBeforeFormat4 if number < 4 else Session
@@ -272,3 +287,5 @@ if __name__ == "__main__":
                 queries_of_format_7(session, turn)
                 pipes_of_format_7(session, turn, address)
                 widenings_of_format_7(session, turn)
+            if number >= 8:
+                sparse_blocks_of_format_8(session, turn)

@@ -13,6 +13,8 @@ from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, R
 from iotdb_cluster.protocol.payloads.blocks import decode_positions
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.protocol.wire import structs
+from iotdb_cluster.storage.columns.rearrangement import as_tables
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.plans import BlockPlan
 
@@ -85,11 +87,15 @@ class _BlockCall:
     """The blocks for one node, through all attempts."""
 
     def __init__(self, blocks: Sequence[NumberedBlock], *, repeatable: bool) -> None:
-        self._plans = [encode_plan(BlockPlan(ROOT, each.block)) for each in blocks]
-        self._rows = np.concatenate([each.rows for each in blocks])
+        self._encode(blocks)
         self._repeatable = repeatable
         self.refused: Refused | None = None
         """By the last response that had a result for single rows."""
+
+    def _encode(self, blocks: Sequence[NumberedBlock]) -> None:
+        self._blocks = blocks
+        self._plans = [encode_plan(BlockPlan(ROOT, each.block)) for each in blocks]
+        self._rows = np.concatenate([each.rows for each in blocks])
 
     def attempt(self, login: Login, timeout_ms: int) -> None:
         """Raises an error if all blocks should be sent again.
@@ -97,6 +103,11 @@ class _BlockCall:
         A repeatable call is also sent again if only some of its groups have failed. It goes whole, because the rows of
         a device must keep their order.
         """
+        if not supports(login.node_format, Feature.SPARSE_BLOCKS) and any(
+            each.block.is_sparse for each in self._blocks
+        ):
+            tables = [(table, each.rows[rows]) for each in self._blocks for table, rows in as_tables(each.block)]
+            self._encode([NumberedBlock(*each) for each in tables])
         request = structs.InsertBlocksRequest(sessionId=login.session_id, blocks=self._plans)
         answer = login.client.call("insertBlocks", (request,), timeout_ms)
         if not answer.refused:

@@ -13,7 +13,8 @@ from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, R
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import NOT_CHOSEN, SQL, WAIT_MAX, SqlDialect
+from iotdb_cluster.types.dialect import NODE_FORMAT, NOT_CHOSEN, SQL, WAIT_MAX, SqlDialect
+from iotdb_cluster.types.formats import FORMAT_1
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.report import Report
@@ -54,6 +55,8 @@ class Login:
     session_id: int
     precision: Precision = Precision.MS
     """The unit of the cluster's times."""
+    node_format: int = FORMAT_1
+    """The node reads the requests of this format, even while its cluster has an earlier one."""
 
     def allow_progress_until(self, latest_s: float) -> None:
         self.client.allow_progress_until(latest_s)
@@ -197,6 +200,7 @@ class Logins:
                 configuration={
                     SQL: account.dialect.on_wire if account.dialect else NOT_CHOSEN,
                     WAIT_MAX: f"{self._timeout_ms * OVERLOAD_WAIT_SHARE:.0f}",
+                    NODE_FORMAT: "",
                     **account.configuration,
                 },
             )
@@ -215,7 +219,7 @@ class Logins:
         # A silent node may only be busy. To give it up early helps only if there is another one.
         if has_others or len(self._addresses) > 1:
             client.is_alive = liveness_at(address, SERVICE, "getProperties", account.tls, round_trip_s)
-        return Login(address, client, answer.sessionId, precision)
+        return Login(address, client, answer.sessionId, precision, _format_of(answer))
 
 
 def _set_consistency(client: ThriftClient, session_id: int, level: str, timeout_ms: int) -> None:
@@ -231,6 +235,13 @@ def _precision_of(answer: Any) -> Precision:
         return Precision(name)
     except ValueError:
         raise MalformedInput(f"the server counts time in {name!r}, which this version does not know") from None
+
+
+def _format_of(answer: Any) -> int:
+    """The newest format that a node names. Any node reads the requests of the first one."""
+    with suppress(ValueError):
+        return int((answer.configuration or {}).get(NODE_FORMAT, ""))
+    return FORMAT_1
 
 
 def _log_out(login: Login, client: ThriftClient) -> None:

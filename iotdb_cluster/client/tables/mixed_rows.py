@@ -129,7 +129,7 @@ def calls_of(rows: MixedRows, first: int = 0) -> Iterator[list[TableBlock]]:
 
 
 def _blocks_of(rows: MixedRows, first: int) -> list[TableBlock]:
-    layouts = arranged(ShapedRows(rows.devices, rows.shapes, rows.shape_of, rows.starts))
+    layouts = arranged(ShapedRows(rows.devices, rows.shapes, rows.shape_of, rows.starts), allows_sparse=True)
     times, values = rows.times.astype(TIME, copy=False), _RowValues(rows)
     return [TableBlock(each.filled(times, values, V2020_WRITES), each.rows + first, each.points) for each in layouts]
 

@@ -4,7 +4,7 @@ The leader converts the values, because only the group knows the type of a serie
 and all replicas contain values of the right types only.
 """
 
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import product
 from typing import cast
@@ -33,7 +33,7 @@ from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement
-from iotdb_cluster.types.write_rules import V2020_WRITES
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 
 @value
@@ -59,17 +59,71 @@ class PreparedBlock:
         return RowsNotWritten(refusals)
 
 
-class BlockPlanner:
-    """Prepares one block. `known` holds the applied series of its devices."""
+def takes_values(series_type: DataType, values: Values, given: DataType, rules: WriteRules) -> Mask | bool:
+    """Which values of the type `given` a series takes. A large integer may still be refused for being rounded."""
+    if series_type is given or series_type in WIDER.get(given, ()):
+        return True
+    if not rules.narrows_numbers or given not in NUMBERS or series_type is DataType.TEXT:
+        return False
+    return fitting(values, series_type)
 
-    def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
+
+class BasePlanner:
+    """The rules for refusals and new series, which are the same for tables and sparse blocks."""
+
+    def __init__(self, plan: BlockPlan, *, auto_create: bool) -> None:
         self._database = plan.database
         self._block = plan.block
-        self._kinds, self._kind_of = known
         self._auto_create = auto_create
         self._refusals: list[tuple[RequestError, Positions]] = []
-        self._checked: set[str] = set()
-        """Measurements that can be new."""
+        self._checked_devices: set[str] = set()
+        self._checked_measurements: set[str] = set()
+        """These can be part of a new series."""
+
+    @property
+    def _logged_rules(self) -> WriteRules:
+        """The rules of a block that was changed. The others have done their work here, and need not be in the log."""
+        return self._block.rules if self._block.rules.passes_waiting_expiry else V2020_WRITES
+
+    def _unrefused_rows(self) -> Mask:
+        """False for each row that is refused as a whole."""
+        keep = np.ones(self._block.rows, np.bool_)
+        for error, positions in self._refusals:
+            if not (self._block.rules.refuses_values_alone and isinstance(error, WrongType)):
+                keep[positions] = False
+        return keep
+
+    def _refusal_of(self, device: str, measurement: str) -> RequestError | None:
+        """The error if a series of a device cannot be created, or None."""
+        if not self._auto_create:
+            path = series_path(device, measurement)
+            return PathNotFound(f"{path} does not exist and enable_auto_create_schema is off: create it first")
+        try:
+            if device not in self._checked_devices:
+                check_device(device)
+                self._checked_devices.add(device)
+            if measurement not in self._checked_measurements:
+                check_measurement(measurement)
+                self._checked_measurements.add(measurement)
+        except RequestError as refusal:
+            return refusal
+        return None
+
+    def _creations(self, groups: Iterable[tuple[tuple[Measurement, ...], list[str]]]) -> tuple[CreateSeriesPlan, ...]:
+        """The plans for groups of devices, each of which gets the same new series."""
+        creations: list[CreateSeriesPlan] = []
+        for series, devices in groups:
+            rounds = _parents_first(devices, {each.name for each in series})
+            creations += [CreateSeriesPlan(self._database, each, series) for each in rounds]
+        return tuple(creations)
+
+
+class BlockPlanner(BasePlanner):
+    """Prepares one table. `known` holds the applied series of its devices."""
+
+    def __init__(self, plan: BlockPlan, known: DeviceKinds, *, auto_create: bool) -> None:
+        super().__init__(plan, auto_create=auto_create)
+        self._kinds, self._kind_of = known
         self._is_changed = False
         """True if the log gets other columns than the original block has."""
 
@@ -79,30 +133,21 @@ class BlockPlanner:
         creations = self._missing(rows)
         kept: Positions | None = None
         if self._refusals:
-            keep = self._is_written(rows)
+            keep = self._unrefused_rows() & rows.has_value()
             kept, rows = np.flatnonzero(keep), rows.where(keep)
             creations = self._missing(rows)
         changed = self._is_changed or kept is not None
-        # The other rules have done their work here, and need not be in the log.
-        rules = self._block.rules if self._block.rules.passes_waiting_expiry else V2020_WRITES
+        rules = self._logged_rules
         plan = BlockPlan(self._database, block_of(rows, rules=rules) if changed else self._block) if len(rows) else None
         return PreparedBlock(plan, changed, creations, kept, tuple(self._refusals))
-
-    def _is_written(self, rows: DeviceRows) -> Mask:
-        """True for each row of which at least one value is written."""
-        keep = np.ones(len(rows), np.bool_)
-        for error, positions in self._refusals:
-            if not (self._block.rules.refuses_values_alone and isinstance(error, WrongType)):
-                keep[positions] = False
-        return keep & rows.has_value()
 
     # -- types ---------------------------------------------------------------------------------------------------------
 
     def _typed(self) -> DeviceRows:
         """Convert all values to the types of their existing or new series."""
         block = self._block
-        texts = [Texts(column, block.rows) for column in block.columns if column.data_type is None]
-        typed = tuple(column for column in block.columns if column.data_type is not None) if texts else block.columns
+        texts = [Texts(column, block.rows) for column in block.table if column.data_type is None]
+        typed = tuple(column for column in block.table if column.data_type is not None) if texts else block.table
         rows = rows_of(Block(block.devices, block.row_ends, block.times, typed))
         columns: dict[ColumnKey, Column] = dict(rows.columns)
         for name in self._names_of_other_types(rows):
@@ -133,8 +178,8 @@ class BlockPlanner:
             valid = np.ones(len(rows), np.bool_) if column.valid is None else column.valid
             for series_type in map(DataType, np.unique(series_types[valid]).tolist()):
                 here = valid & (series_types == series_type)
-                if series_type is not data_type and series_type not in WIDER.get(data_type, ()):
-                    fits = here & self._fits(column.values, data_type, series_type)
+                if (takes := takes_values(series_type, column.values, data_type, self._block.rules)) is not True:
+                    fits = here & takes
                     if (refused := here & ~fits).any():
                         self._refuse_type(name, data_type, series_type, np.flatnonzero(refused), rows)
                     if not fits.any():
@@ -160,12 +205,6 @@ class BlockPlanner:
         errors = {row: error for row in rows if (error := rounding_error(str(given(row)), kind, name))}
         self._refusals += [(error, np.array([row])) for row, error in errors.items()]
         return list(errors)
-
-    def _fits(self, values: Values, data_type: DataType, series_type: DataType) -> Mask | bool:
-        """Which values a series of a narrower type takes."""
-        if not self._block.rules.narrows_numbers or data_type not in NUMBERS or series_type is DataType.TEXT:
-            return False
-        return fitting(values, series_type)
 
     def _types_of_series(self, name: str, given: Mapping[DataType, Column], ends: Ends) -> NDArray[np.int8]:
         """The type of the series of each device. The first value decides the type of a new series."""
@@ -275,35 +314,15 @@ class BlockPlanner:
                 self._refusals.append((refusal, own))
             if not refused:
                 devices.setdefault(keys, []).append(device)
-        creations: list[CreateSeriesPlan] = []
-        for keys, members in devices.items():
-            if keys:
-                series = tuple([self._new_series(key) for key in keys])
-                rounds = _parents_first(members, {name for name, _ in keys})
-                creations += [CreateSeriesPlan(self._database, each, series) for each in rounds]
-        return tuple(creations)
+        return self._creations([(tuple(map(self._new_series, keys)), own) for keys, own in devices.items() if keys])
 
     @cached_property
     def _props(self) -> Mapping[tuple[str, DataType | None], tuple[tuple[str, str], ...]]:
         """The properties of new series, for the columns that have some."""
-        return {(each.name, each.data_type): each.props for each in self._block.columns if each.props}
+        return {(each.name, each.data_type): each.props for each in self._block.table if each.props}
 
     def _new_series(self, key: ColumnKey) -> Measurement:
         return self._block.rules.new_series(*key, self._props.get(key, ()))
-
-    def _refusal_of(self, device: str, measurement: str) -> RequestError | None:
-        """The error if a series of a device cannot be created, or None."""
-        if not self._auto_create:
-            path = series_path(device, measurement)
-            return PathNotFound(f"{path} does not exist and enable_auto_create_schema is off: create it first")
-        try:
-            check_device(device)
-            if measurement not in self._checked:
-                check_measurement(measurement)
-                self._checked.add(measurement)
-        except RequestError as refusal:
-            return refusal
-        return None
 
 
 def _parents_first(devices: Sequence[str], measurements: Container[str]) -> Iterator[tuple[str, ...]]:

@@ -11,6 +11,7 @@ from typing import TypeVar, cast
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
 from iotdb_cluster.cluster.datagroup.entries import routed
 from iotdb_cluster.cluster.datagroup.generations import other_generation
+from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import (
     PathNotFound,
@@ -127,6 +128,11 @@ class Prepared:
         data = self.encode(plan)
         return cast(_Blocks, decode_plan(data, named_generations(data)[1])), data
 
+    def check_format(self, blocks: Sequence[Block]) -> None:
+        """Refuse sparse blocks that an earlier release could not read. No node of such a cluster sends them."""
+        if not supports(PLAN_FORMATS[self.plan_kind], Feature.SPARSE_BLOCKS) and any(each.is_sparse for each in blocks):
+            raise must_be_divided()
+
     def check_undivided(self, data: bytes, feature: Feature) -> None:
         """Ask the sender to divide a plan that the log cannot take: it lacks the format, or the plan is too large."""
         # The slots come before the plan, and count towards the size of the entry.
@@ -212,6 +218,8 @@ class Planner:
                 plan = decode_plan(data, offset)
                 if full is not None and _needs_room(plan):
                     raise full
+                if isinstance(plan, BlockPlan | BlockListPlan):
+                    prepared.check_format(plan.blocks)
                 if isinstance(plan, BlockPlan):
                     prepared.results.append(self._add_block(plan, data, prepared))
                     continue
@@ -278,8 +286,9 @@ class Planner:
         if plan.database != paths.ROOT:
             self._open_database(plan.database, prepared)
         known = self.known_series(plan.block.devices)
+        planner = SparsePlanner if plan.block.is_sparse else BlockPlanner
         with turn_of(data):
-            return BlockPlanner(plan, known, auto_create=self.auto_create).prepare()
+            return planner(plan, known, auto_create=self.auto_create).prepare()
 
     def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
         """Add a tablet of 2020 as a block.
@@ -339,7 +348,7 @@ class Planner:
         (device,) = plan.block.devices
         paths.check_device(device)
         known = self.known_series((device,))
-        for column in plan.block.columns:
+        for column in plan.block.table:
             series, given = known.kinds[0].get(column.name), column.data_type
             if series is None or given is None:
                 continue
@@ -387,7 +396,7 @@ def check_first(data: bytes) -> None:
         database_of=lambda path: path,
         auto_create=True,
     )
-    (result,) = nothing_there.prepare((data,)).results
+    (result,) = nothing_there.prepare((data,), plan_kind=max(PLAN_FORMATS)).results
     if isinstance(result, PlannedBlock) and result.position is None:
         result = result.prepared.refusals[0][0]
     if isinstance(result, RequestError):

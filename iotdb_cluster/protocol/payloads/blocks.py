@@ -12,11 +12,23 @@ from typing import NamedTuple
 import numpy as np
 
 from iotdb_cluster.errors import MalformedInput
+from iotdb_cluster.protocol.payloads.cell_lists import ALIGNMENT, arrays_of_cells, read_cells
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, i32, text
-from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn, ColumnHead, NumberColumns, Packed, are_inside
+from iotdb_cluster.types.block import (
+    SPECIAL_KINDS_MAX,
+    WIDE_NUMBERS,
+    Block,
+    BlockColumn,
+    CellKind,
+    CellList,
+    ColumnHead,
+    NumberColumns,
+    Packed,
+    are_inside,
+)
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, PlanKind
-from iotdb_cluster.types.schema import WIDTH_BYTES, DataType
+from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, EXACT_TEXT_WRITES, RESULT_WRITES, V2020_WRITES, WriteRules
 
 _WHAT = "block"
@@ -31,8 +43,8 @@ _LENGTH = struct.Struct(">i")
 _COUNTS = struct.Struct(">ii")
 """A layout begins with the numbers of rows and of devices."""
 _LEAST_BLOCK_BYTES = 32
-_ALIGNMENT = 8
-"""Numbers are read in place. That is fastest if their offset is a multiple of their width."""
+_SPARSE = i32(-1)
+"""The heads of a sparse block begin with this, in place of the number of columns."""
 
 _KEPT_BYTES = 16 * 1024 * 1024
 """The memory of all cached layouts. It holds 150 layouts of 1,000 devices, or 6,000 of one device with 10 columns."""
@@ -65,6 +77,8 @@ class _Heads(NamedTuple):
     numbers: tuple[ColumnHead, ...] | None
     """The heads of `NumberColumns`, or None if some columns have gaps or other types."""
     size_bytes: int
+    special_kinds: tuple[CellKind, ...] = ()
+    """Those of a sparse block, which has no `columns`."""
 
 
 class _Layout(NamedTuple):
@@ -102,7 +116,7 @@ def _encode_blocks(head: bytes, blocks: Sequence[Block | bytes]) -> bytes:
         parts.append(layout)
         size += len(layout)
         for each in arrays:
-            padding = -size % _ALIGNMENT
+            padding = -size % ALIGNMENT
             parts += (bytes(padding), each)
             size += padding + len(each)
     return b"".join(parts)
@@ -112,13 +126,15 @@ def _parts_in(plan: bytes) -> tuple[Packed, Sequence[Packed]]:
     """The layout of a valid block plan, with its length, and all its arrays as one. They stay aligned to each other."""
     begin = len(_BLOCK) + _LENGTH.size + _LENGTH.unpack_from(plan, len(_BLOCK))[0]
     end = begin + _LENGTH.size + _LENGTH.unpack_from(plan, begin)[0]
-    return plan[begin:end], (memoryview(plan)[end + -end % _ALIGNMENT :],)
+    return plan[begin:end], (memoryview(plan)[end + -end % ALIGNMENT :],)
 
 
 def _arrays_of(block: Block) -> Sequence[Packed]:
     """The parts of a block after its layout. Each is aligned."""
     if type(block.columns) is NumberColumns:
         return [block.times, block.columns.values]
+    if isinstance(block.columns, CellList):
+        return [block.times, *arrays_of_cells(block.columns)]
     arrays = [block.times]
     for column in block.columns:
         arrays.append(column.values)
@@ -134,6 +150,8 @@ def _encode_layout(block: Block) -> bytes:
 
 def _encoded_heads(block: Block) -> bytes:
     """Encode the heads of the columns and the rules, or find them in the cache."""
+    if isinstance(block.columns, CellList):
+        return _encode_sparse_heads(block.columns.special_kinds, block.rules)
     if type(block.columns) is NumberColumns:
         have_gaps = bytes(len(block.columns.heads))
     else:
@@ -153,6 +171,15 @@ def _encoded_heads(block: Block) -> bytes:
     if len(found) <= _KEPT_LAYOUT_BYTES:
         _ENCODED_HEADS.put(key, found, _size_in_cache(found, block.columns))
     return found
+
+
+def _encode_sparse_heads(special_kinds: Sequence[CellKind], rules: WriteRules) -> bytes:
+    parts = [_SPARSE, i32(len(special_kinds))]
+    for data_type, props in special_kinds:
+        parts += (bytes((data_type,)), i32(len(props)))
+        for pair in props:
+            parts += map(text, pair)
+    return b"".join([*parts, bytes((_RULES.index(rules),))])
 
 
 def _size_in_cache(encoded: bytes, columns: Sequence[BlockColumn | _ColumnHead]) -> int:
@@ -193,7 +220,7 @@ def _read_block(reader: PayloadReader, database: str) -> Block:
     if not are_inside(layout.devices, database):
         raise MalformedInput(f"{_WHAT}: a device that does not lie in {database}")
     rows, data = layout.rows, memoryview(reader.data)
-    begin = reader.at + -reader.at % _ALIGNMENT
+    begin = reader.at + -reader.at % ALIGNMENT
     end = begin + 8 * rows
     times = data[begin:end]
     # A slice beyond the end of the data does not raise. So the bounds are checked once, after the last column.
@@ -202,13 +229,17 @@ def _read_block(reader: PayloadReader, database: str) -> Block:
         reader.skip(values_end - reader.at)
         numbers = NumberColumns(heads, data[end:values_end])
         return Block(layout.devices, layout.row_ends, times, numbers, layout.heads.rules)
+    if not layout.heads.columns:
+        reader.skip(end - reader.at)
+        cells = read_cells(reader, rows, layout.heads.special_kinds)
+        return Block(layout.devices, layout.row_ends, times, cells, layout.heads.rules)
     columns: list[BlockColumn] = []
     for name, data_type, has_present, props, width in layout.heads.columns:
-        begin = end + -end % _ALIGNMENT
+        begin = end + -end % ALIGNMENT
         end = _end_of_texts(data, begin, name, rows) if width is None else begin + width * rows
         values, present = data[begin:end], None
         if has_present:
-            begin = end + -end % _ALIGNMENT
+            begin = end + -end % ALIGNMENT
             end = begin + (rows + 7) // 8
             present = data[begin:end]
         columns.append(BlockColumn(name, data_type, values, present, props))
@@ -257,24 +288,45 @@ def _decode_layout(data: bytes) -> _Layout:
 
 def _decode_heads(data: bytes) -> _Heads:
     reader = PayloadReader(data, _WHAT)
+    if data.startswith(_SPARSE):
+        return _read_sparse_heads(reader)
     columns = reader.each(lambda: _read_head(reader), 10)
-    number = reader.u8()
-    if number >= len(_RULES) or not (_RULES[number].rounds_texts or all(each.data_type is None for each in columns)):
-        raise MalformedInput(f"{_WHAT}: the rules {number} do not exist for these columns")
-    reader.expect_end()
+    rules = _read_rules(reader, has_types=any(each.data_type is not None for each in columns))
     if not columns or len({(column.name, column.data_type) for column in columns}) < len(columns):
         raise MalformedInput(f"{_WHAT}: no columns, or the same one twice")
     are_numbers = all(each.data_type in WIDE_NUMBERS and not each.has_present for each in columns)
     numbers = tuple([(each.name, each.data_type, each.props) for each in columns]) if are_numbers else None
-    heads = _Heads(columns, _RULES[number], numbers, _size_in_cache(data, columns))
+    heads = _Heads(columns, rules, numbers, _size_in_cache(data, columns))
     if len(data) <= _KEPT_LAYOUT_BYTES:
         _DECODED_HEADS.put(data, heads, heads.size_bytes)
     return heads
+
+
+def _read_sparse_heads(reader: PayloadReader) -> _Heads:
+    reader.skip(len(_SPARSE))
+    kinds = reader.each(lambda: (reader.ordinal(DataType, reader.u8()), _read_properties(reader)), 5)
+    if len(kinds) > SPECIAL_KINDS_MAX:
+        raise MalformedInput(f"{_WHAT}: {len(kinds)} kinds of values with properties, but at most {SPECIAL_KINDS_MAX}")
+    size_bytes = len(reader.data) + _OBJECT_BYTES * sum([3 + 3 * len(props) for _, props in kinds])
+    return _Heads((), _read_rules(reader, has_types=True), None, size_bytes, kinds)
+
+
+def _read_rules(reader: PayloadReader, *, has_types: bool) -> WriteRules:
+    """Read the end of the heads."""
+    number = reader.u8()
+    if number >= len(_RULES) or (has_types and not _RULES[number].rounds_texts):
+        raise MalformedInput(f"{_WHAT}: the rules {number} do not exist for these columns")
+    reader.expect_end()
+    return _RULES[number]
+
+
+def _read_properties(reader: PayloadReader) -> Properties:
+    return tuple((reader.text(), reader.text()) for _ in range(reader.count(8)))
 
 
 def _read_head(reader: PayloadReader) -> _ColumnHead:
     name, kind = reader.text(), reader.u8()
     data_type = None if kind == _UNTYPED else reader.ordinal(DataType, kind)
     has_present = reader.boolean()
-    props = tuple((reader.text(), reader.text()) for _ in range(reader.count(8)))
+    props = _read_properties(reader)
     return _ColumnHead(name, data_type, has_present, props, None if data_type is None else WIDTH_BYTES.get(data_type))

@@ -13,8 +13,8 @@ from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import Grantee
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.storage.columns.block_rows import chosen_rows
-from iotdb_cluster.storage.columns.blocks import ENDS, present_of
+from iotdb_cluster.storage.columns.block_rows import chosen_rows, filled_cells
+from iotdb_cluster.storage.columns.blocks import ENDS
 from iotdb_cluster.types.block import are_inside
 from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
 
@@ -214,14 +214,16 @@ def permitted_rows(rows: RowBlocks, permissions: Permissions) -> RowBlocks:
             blocks.append(each)
             continue
         bounds, is_allowed = [0, *np.frombuffer(block.row_ends, ENDS).tolist()], np.ones(block.rows, np.bool_)
-        masks = [present_of(column, block.rows) for column in block.columns]
-        has_value = np.array([is_allowed if mask is None else mask for mask in masks], np.bool_).reshape(-1, block.rows)
+        names, row_of, name_of = filled_cells(block)
+        first_cells = row_of.searchsorted(bounds).tolist()
         for place in doubtful:
             device, own = block.devices[place], slice(bounds[place], bounds[place + 1])
-            filled = np.flatnonzero(has_value[:, own].any(1)).tolist()
-            used = {at: series_path(device, block.columns[at].name) for at in filled}
+            cells = slice(first_cells[place], first_cells[place + 1])
+            used = {at: series_path(device, names[at]) for at in np.unique(name_of[cells]).tolist()}
             lacking = {at: path for at, path in used.items() if not may(path)}
-            is_allowed[own] = has_value[:, own].any(0) & ~has_value[list(lacking), own].any(0)
+            is_allowed[own] = False
+            is_allowed[row_of[cells]] = True
+            is_allowed[row_of[cells][np.isin(name_of[cells], list(lacking))]] = False
             if not is_allowed[own].all():
                 refusal = permissions.refusal(INSERT_TIMESERIES, list(lacking.values()) or [device])
                 refusals.append((refusal, each.rows[own][~is_allowed[own]].tolist()))

@@ -3,6 +3,7 @@
 Collectors send the same devices and the same few lists of measurements again and again, but in any selection and
 order. So each device and each list is looked up by its bytes, and decoded only once. A client that repeats even the
 selection and the order gets the layout of its earlier request: that saves a third of the time.
+If the rows have many different lists, their names are numbered by array operations instead.
 """
 
 import struct
@@ -17,6 +18,7 @@ from iotdb_cluster.protocol.wire.binary_readers import NotCanonical, read_string
 from iotdb_cluster.protocol.wire.idl import Kind
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.requests.ingest.layout import Positions, RowLayout, RowNames, stored_device
+from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.types.bounded_cache import BoundedCache
 
 DEVICES_MAX_BYTES = 32 << 20
@@ -24,6 +26,8 @@ DEVICES_MAX_BYTES = 32 << 20
 LISTS_MAX_BYTES = 8 << 20
 LAYOUTS_MAX_BYTES = 24 << 20
 """About 70 requests of 10,000 values."""
+_FEW_LISTS = 32
+"""Up to so many different lists are looked up one by one."""
 _KEY_BYTES = 4_096
 _ENTRY_BYTES = 200
 _NAME_BYTES = 64
@@ -86,7 +90,7 @@ class RowNamesReader:
         devices, are_checked, at = self._read_devices(data, begin + LIST_HEAD.size, rows, following)
         if not data.startswith(following, at):
             raise NotCanonical
-        lists, list_of, at = self._read_lists(data, at + LIST_HEAD.size, rows)
+        lists, list_of, at = self._read_lists(data, at + LIST_HEAD.size, rows, values_head)
         if not data.startswith(values_head, at):
             raise NotCanonical
         end = at + LIST_HEAD.size
@@ -99,7 +103,7 @@ class RowNamesReader:
             return earlier.layout
         layout = arrange()
         if not layout.refusals:
-            names = len(head.names.devices) + sum(map(len, head.names.lists))
+            names = len(head.names.devices) + len(head.names.lists.numbers)
             size = 2 * len(head.written) + _NAME_BYTES * names + layout.size_bytes
             if size <= LAYOUTS_MAX_BYTES:
                 self._earlier.put(head.key, _Earlier(head.written, head.names, types, layout), size)
@@ -124,15 +128,16 @@ class RowNamesReader:
         key = len(written).to_bytes() + written
         return self._devices.get(key) or self._devices.put(key, stored_device(name), _ENTRY_BYTES + 5 * len(key))
 
-    def _read_lists(self, data: bytes, at: int, rows: int) -> tuple[list[tuple[str, ...]], Positions, int]:
+    def _read_lists(self, data: bytes, at: int, rows: int, following: bytes) -> tuple[Shapes[str], Positions, int]:
         guess = data[at : data.find(_INNER_BEGIN, at + _INNER_HEAD.size)]
         key, names = self._list_at(data, at, self._limits.elements, guess)
         if len(key) * rows <= len(data) and data.startswith(key * rows, at):
-            return [names], np.zeros(rows, np.int64), at + len(key) * rows
+            return Shapes.of([names]), np.zeros(rows, np.int64), at + len(key) * rows
         numbers: dict[bytes, int] = {}
         lists: list[tuple[str, ...]] = []
         list_of: list[int] = []
         allowed = self._limits.elements
+        begin = at
         for _ in range(rows):
             # A guess again. It is right if these bytes were a whole list before.
             key = data[at : data.find(_INNER_BEGIN, at + _INNER_HEAD.size)]
@@ -142,10 +147,44 @@ class RowNamesReader:
                 number = numbers.setdefault(key, len(lists))
                 if number == len(lists):
                     lists.append(names)
+                    if number == _FEW_LISTS:
+                        end = max(begin, data.find(following, begin))
+                        if (found := self._numbered_lists(data[begin:end], rows)) is not None:
+                            return found, np.arange(rows), end
                 allowed -= len(names)
             list_of.append(number)
             at += len(key)
-        return lists, np.array(list_of, np.int64), at
+        return Shapes.of(lists), np.array(list_of, np.int64), at
+
+    def _numbered_lists(self, data: bytes, rows: int) -> Shapes[str] | None:
+        """A list for each row. None unless `data` has just these, each with 1 to 255 names of 1 to 255 bytes.
+
+        Such counts and lengths begin with three zero bytes, so the data is cut there. Each piece must then be a count,
+        or a length with a name of that size. The type of the next list's elements follows the last name of a list.
+        """
+        element_type = bytes((Kind.STRING,))
+        before, *pieces = (data + element_type).split(_SHORT, self._limits.elements)
+        distinct = list(dict.fromkeys(pieces))
+        if before != element_type or not pieces or not all(distinct):
+            return None
+        places = {piece: place for place, piece in enumerate(distinct)}
+        piece_of = np.fromiter(map(places.__getitem__, pieces), np.intp, len(pieces))
+        stated = np.array([piece[0] for piece in distinct])
+        sizes = np.array(list(map(len, distinct))) - 1
+        is_last = np.array([piece.endswith(element_type) for piece in distinct]) & (sizes == stated + 1)
+        is_count = sizes == 0
+        if not ((is_count | is_last | (sizes == stated)) & (stated > 0)).all():
+            return None
+        firsts, lasts = np.flatnonzero(is_count[piece_of]), np.flatnonzero(is_last[piece_of])
+        counts = stated[piece_of[firsts]]
+        ends = (counts + 1).cumsum()
+        are_lists = len(firsts) == rows and ends[-1] == len(pieces) and np.array_equal(firsts, ends - counts - 1)
+        if not are_lists or not np.array_equal(lasts, ends - 1) or stated[~is_count].max() > self._limits.string_bytes:
+            return None
+        number_of: dict[bytes, int] = {}
+        numbers = [number_of.setdefault(each[1 : 1 + each[0]], len(number_of)) if each[1:] else 0 for each in distinct]
+        name_of = np.array(numbers)[piece_of[~is_count[piece_of]]]
+        return Shapes(list(map(bytes.decode, number_of)), name_of, np.append(0, counts.cumsum()))
 
     def _list_at(self, data: bytes, at: int, allowed: int, guess: bytes) -> tuple[bytes, tuple[str, ...]]:
         """The bytes and the names of a list of at most `allowed` measurements."""

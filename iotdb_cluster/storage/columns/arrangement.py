@@ -1,15 +1,19 @@
 """Arranges rows that differ as blocks, for clients and nodes alike (docs/internals/writes.md, "Blocks").
 
-The rows of a device keep their order, also from block to block.
+A table is the cheapest form for each value, but it has a cost for each column and each empty cell. A sparse block has
+neither. So devices get a table where it is well filled, and all other rows share one sparse block.
+
+All rows of a device are in one block, in their order. Only without sparse blocks may they go on in the next one.
 """
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from operator import itemgetter
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.block_layouts import BlockLayout, TableLayout
+from iotdb_cluster.storage.columns.block_layouts import BlockLayout, SparseLayout, TableLayout
 from iotdb_cluster.storage.columns.blocks import ENDS, Positions
 from iotdb_cluster.storage.columns.frames import last_of_equal
 from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes
@@ -23,7 +27,10 @@ CELLS_PER_VALUE = 4
 FEW_COLUMNS = 64
 """Rows that all have the same few fields are a table, however few the rows are. These fields keep their order."""
 SMALL_TABLE_CELLS = 4_096
-"""A table of this size may have any number of empty cells."""
+"""Without sparse blocks, a table of this size may have any number of empty cells."""
+
+_TYPE_OF = itemgetter(1)
+_KEY_OF = itemgetter(0, 1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,18 +45,21 @@ class ShapedRows:
     """Where the values of each row begin among those of all rows."""
 
 
-def arranged(rows: ShapedRows, *, only: Sequence[int] | None = None) -> list[BlockLayout]:
+def arranged(rows: ShapedRows, *, allows_sparse: bool, only: Sequence[int] | None = None) -> list[BlockLayout]:
     """The layouts of the blocks for all rows, or for `only` those at some ascending positions."""
     order = sorted(range(len(rows.devices)) if only is None else only, key=rows.devices.__getitem__)
     if not order:
         return []
-    return list(_Arranger(rows, order).layouts())
+    # A sparse block has no place for strings that the leader has yet to convert.
+    allows_sparse = allows_sparse and None not in map(_TYPE_OF, rows.shapes.fields)
+    return list(_Arranger(rows, order, allows_sparse=allows_sparse).layouts())
 
 
 class _Arranger:
     """Its arrays have the rows sorted by device. *Members* are ascending positions in them."""
 
-    def __init__(self, rows: ShapedRows, order: Sequence[int]) -> None:
+    def __init__(self, rows: ShapedRows, order: Sequence[int], *, allows_sparse: bool) -> None:
+        self._allows_sparse = allows_sparse
         self._shapes = rows.shapes
         self._order = np.fromiter(order, np.intp, len(order))
         self._shape_of = rows.shape_of[self._order]
@@ -101,7 +111,7 @@ class _Arranger:
         return kinds
 
     def _together(self, members: Positions) -> Iterator[BlockLayout]:
-        """One block for some rows. If most of its cells would be empty, several blocks."""
+        """One block for some rows. If that would have to be sparse and must not, several tables."""
         shape_of, starts = self._shape_of[members], self._starts[members]
         if len(self._shapes) == 1 or (shape_of == shape_of[0]).all():
             shape = self._shapes[shape_of[0]]
@@ -117,6 +127,8 @@ class _Arranger:
         field_of = field_of[number_of]
         if self._is_table(len(members), fields, len(positions)):
             yield TableLayout.of_cells(*self._rows_of(members), fields, (row_of, field_of, positions))
+        elif self._allows_sparse:
+            yield SparseLayout.of_cells(*self._rows_of(members), fields, (row_of, field_of, positions))
         else:
             # Similar devices stay together. All rows of a device have the same kind, so they keep their order.
             by_kind = members[np.argsort(self._kinds[members], kind="stable")]
@@ -125,7 +137,13 @@ class _Arranger:
 
     def _is_table(self, rows: int, fields: Sequence[ColumnHead], values: int) -> bool:
         cells = rows * len(fields)
-        return cells <= max(SMALL_TABLE_CELLS, CELLS_PER_VALUE * values)
+        if not self._allows_sparse:
+            return cells <= max(SMALL_TABLE_CELLS, CELLS_PER_VALUE * values)
+        if cells == values and len(fields) <= FEW_COLUMNS:
+            return True
+        is_filled = cells <= CELLS_PER_VALUE * values and values >= VALUES_PER_COLUMN * len(fields)
+        # A table has one column for a name and a type, so it cannot give new series different properties.
+        return is_filled and len(set(map(_KEY_OF, fields))) == len(fields)
 
     def _rows_of(self, members: Positions) -> tuple[tuple[str, ...], bytes, Positions]:
         """The devices of a block, the ends of their rows, and the positions that the rows had in the request."""

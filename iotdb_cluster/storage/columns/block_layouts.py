@@ -3,17 +3,22 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from operator import itemgetter
-from typing import Protocol
+from typing import Any, Protocol, cast
 
 import numpy as np
+from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.blocks import ENDS, Positions, packed
+from iotdb_cluster.storage.columns.cell_lists import bits_of
 from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Mask
 from iotdb_cluster.storage.columns.values import Times, Values
 from iotdb_cluster.types.block import (
+    PLAIN_KINDS,
     WIDE_NUMBERS,
     Block,
     BlockColumn,
+    CellKind,
+    CellList,
     ColumnHead,
     NumberColumns,
     Packed,
@@ -24,7 +29,9 @@ from iotdb_cluster.types.write_rules import WriteRules
 _NO_VALUE = -1
 _LAYOUT_BYTES = 1_000
 
+_NAME_OF = itemgetter(0)
 _TYPE_OF = itemgetter(1)
+_KIND_OF = itemgetter(1, 2)
 
 
 class ValueSource(Protocol):
@@ -61,7 +68,7 @@ class BlockLayout:
         """The block for the times and values of the whole request."""
         return Block(self.devices, self.row_ends, times[self.rows].tobytes(), self._columns(values), rules)
 
-    def _columns(self, values: ValueSource) -> Sequence[BlockColumn]:
+    def _columns(self, values: ValueSource) -> Sequence[BlockColumn] | CellList:
         raise NotImplementedError
 
 
@@ -142,3 +149,58 @@ class TableLayout(BlockLayout):
             found.append(ends.tobytes() + content[low:high])
             low = high
         return found
+
+
+@dataclass(frozen=True, slots=True)
+class SparseLayout(BlockLayout):
+    """`positions` has an item for each value. The other fields are those of `CellList`."""
+
+    names: tuple[str, ...]
+    special_kinds: tuple[CellKind, ...]
+    ends: bytes
+    name_of: bytes
+    kind_of: NDArray[np.uint8]
+
+    @classmethod
+    def of_cells(
+        cls,
+        devices: tuple[str, ...],
+        row_ends: bytes,
+        rows: Positions,
+        fields: Sequence[ColumnHead],
+        cells: tuple[Positions, Positions, Positions],
+    ) -> "SparseLayout":
+        """`cells` have the row, the field and the position of each value, sorted by row. All fields have a type."""
+        row_of, field_of, positions = cells
+        given_names, given_kinds = list(map(_NAME_OF, fields)), cast(list[CellKind], list(map(_KIND_OF, fields)))
+        names = tuple(sorted(set(given_names)))
+        special_kinds = tuple(sorted(set(given_kinds).difference(PLAIN_KINDS)))
+        name_of = _positions_in(names, given_names, ENDS)[field_of]
+        kind_of = _positions_in(PLAIN_KINDS + special_kinds, given_kinds, np.dtype(np.uint8))[field_of]
+        if len(positions) > len(rows):
+            order = np.argsort(row_of * len(names) + name_of, kind="stable")
+            positions, name_of, kind_of = positions[order], name_of[order], kind_of[order]
+        ends = np.bincount(row_of).cumsum(dtype=ENDS).tobytes()
+        return cls(devices, row_ends, rows, positions, names, special_kinds, ends, name_of.tobytes(), kind_of)
+
+    @property
+    def size_bytes(self) -> int:
+        return _LAYOUT_BYTES + 8 * len(self.names) + len(self.ends) + 13 * len(self.positions)
+
+    def _columns(self, values: ValueSource) -> CellList:
+        types = np.array(list(map(_NAME_OF, PLAIN_KINDS + self.special_kinds)), np.uint8)[self.kind_of]
+        bits = np.empty(len(types), np.int64)
+        texts: Packed = b""
+        for data_type in map(DataType, np.bincount(types).nonzero()[0].tolist()):
+            (own,) = (types == data_type.value).nonzero()
+            if data_type is DataType.TEXT:
+                bits[own], texts = values.texts(self.positions[own])
+            else:
+                bits[own] = bits_of(values.numbers(self.positions[own], data_type), data_type)
+        kind_of = self.kind_of.tobytes()
+        return CellList(self.names, self.special_kinds, self.ends, self.name_of, kind_of, bits.tobytes(), texts)
+
+
+def _positions_in(distinct: Sequence[object], items: Sequence[object], dtype: np.dtype[Any]) -> NDArray[Any]:
+    places = dict(zip(distinct, range(len(distinct)), strict=True))
+    return np.fromiter(map(places.__getitem__, items), dtype, len(items))

@@ -19,9 +19,10 @@ from iotdb_cluster.storage.columns.blocks import (
     table_of,
     text_buffers,
 )
+from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.frames import ranges
-from iotdb_cluster.storage.columns.texts import joined_parts
-from iotdb_cluster.types.block import Block, BlockColumn, NumberColumns, Packed
+from iotdb_cluster.storage.columns.spans import joined_parts
+from iotdb_cluster.types.block import Block, BlockColumn, CellList, NumberColumns, Packed
 from iotdb_cluster.types.schema import WIDTH_BYTES
 
 _TIME_BYTES = 8
@@ -32,9 +33,27 @@ Selection = tuple[Block, Positions]
 
 def chosen_rows(block: Block, rows: Positions) -> Block:
     """Select rows of a block by their ascending positions."""
+    return _source_of((block,)).block(*devices_of_rows(block, rows), rows)
+
+
+def devices_of_rows(block: Block, rows: Positions) -> tuple[tuple[str, ...], Ends]:
+    """The devices of the rows at some ascending positions, and where the rows of each end among these."""
     ends = np.searchsorted(rows, np.frombuffer(block.row_ends, ENDS)).astype(ENDS)
     (places,) = counts_of(ends).nonzero()
-    return _source_of((block,)).block(_devices_at(block, places), ends[places], rows)
+    return _devices_at(block, places), ends[places]
+
+
+def filled_cells(block: Block) -> tuple[Sequence[str], Positions, Positions]:
+    """The measurements of a block. Then for each value, sorted by row: its row, and the position of its measurement."""
+    if isinstance(block.columns, CellList):
+        cells = CellArrays.of(block.columns)
+        return cells.names, cells.rows, cells.name_of.astype(np.intp)
+    has_value = np.ones((block.rows, len(block.columns)), np.bool_)
+    for at, column in enumerate(block.columns):
+        if column.present is not None:
+            has_value[:, at] = present_of(column, block.rows)
+    rows, columns = has_value.nonzero()
+    return [name for name, _, _ in block.heads], rows, columns
 
 
 def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Selection]:
@@ -46,7 +65,9 @@ def divided_by_device(block: Block, shares: Sequence[Positions]) -> Iterator[Sel
 
 
 def kind_of(block: Block) -> object:
-    """Blocks can be merged if this value is equal: they have the same columns and rules."""
+    """Blocks can be merged if this value is equal: they have the same rules, and the same columns or are sparse."""
+    if isinstance(block.columns, CellList):
+        return block.rules, CellList, block.columns.special_kinds
     return block.rules, block.heads
 
 
@@ -78,7 +99,9 @@ def _rows_of_devices(ends: Ends, places: Positions) -> tuple[Positions, Ends]:
     return ranges(ends[places] - counts, counts), counts.cumsum(dtype=ENDS)
 
 
-def _source_of(blocks: Sequence[Block]) -> "_NumberSource | _RowSource":
+def _source_of(blocks: Sequence[Block]) -> "_NumberSource | _CellSource | _RowSource":
+    if blocks[0].is_sparse:
+        return _CellSource(blocks)
     numbers = [block.columns for block in blocks if type(block.columns) is NumberColumns]
     return _NumberSource(blocks, numbers) if len(numbers) == len(blocks) else _RowSource(blocks)
 
@@ -97,6 +120,21 @@ class _NumberSource:
         return Block(devices, packed(ends), packed(self._times[rows]), columns, self._rules)
 
 
+class _CellSource:
+    """Like `_RowSource`, for sparse blocks."""
+
+    def __init__(self, blocks: Sequence[Block]) -> None:
+        self._rules = blocks[0].rules
+        self._times = np.frombuffer(b"".join([block.times for block in blocks]), np.int64)
+        lists = [block.columns for block in blocks if isinstance(block.columns, CellList)]
+        self._cells = CellArrays.joined(list(map(CellArrays.of, lists)))
+
+    def block(self, devices: tuple[str, ...], ends: Ends, rows: Positions) -> Block:
+        counts = self._cells.counts[rows]
+        cells = self._cells.chosen(ranges(self._cells.ends[rows] - counts, counts), counts)
+        return Block(devices, packed(ends), packed(self._times[rows]), cells.packed(), self._rules)
+
+
 class _RowSource:
     """The rows of some blocks of one kind, one block after the other.
 
@@ -107,7 +145,7 @@ class _RowSource:
     def __init__(self, blocks: Sequence[Block]) -> None:
         self._rules = blocks[0].rules
         self._heights = [block.rows for block in blocks]
-        self._pieces: list[Sequence[BlockColumn]] = list(zip(*[block.columns for block in blocks], strict=True))
+        self._pieces: list[Sequence[BlockColumn]] = list(zip(*[block.table for block in blocks], strict=True))
         """For each column, its piece in each block."""
         by_width: dict[int, list[Packed]] = {_TIME_BYTES: [block.times for block in blocks]}
         for pieces in self._pieces:

@@ -12,10 +12,11 @@ from operator import attrgetter, itemgetter
 import numpy as np
 from numpy.typing import NDArray
 
+from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask
 from iotdb_cluster.storage.columns.sparse import SparseColumns, cells_of, is_sparse
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
-from iotdb_cluster.types.block import Block, BlockColumn, NumberColumns, Packed
+from iotdb_cluster.types.block import Block, BlockColumn, CellList, NumberColumns, Packed
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
@@ -194,7 +195,13 @@ def rows_of(block: Block, devices: tuple[str, ...] = ()) -> DeviceRows:
 
     `devices` are equal to those of the block. The rows keep these objects instead.
     """
-    columns = NumberArrays(block.columns) if type(block.columns) is NumberColumns else _arrays_of(block)
+    columns: Mapping[ColumnKey, Column]
+    if type(block.columns) is NumberColumns:
+        columns = NumberArrays(block.columns)
+    elif type(block.columns) is CellList:
+        columns = CellArrays.of(block.columns).sparse_columns()
+    else:
+        columns = _arrays_of(block)
     ends, times = np.frombuffer(block.row_ends, ENDS), np.frombuffer(block.times, TIME)
     return DeviceRows(devices or block.devices, ends, times, columns)
 
@@ -202,7 +209,7 @@ def rows_of(block: Block, devices: tuple[str, ...] = ()) -> DeviceRows:
 def _arrays_of(block: Block) -> dict[ColumnKey, Column]:
     rows = block.rows
     columns: dict[ColumnKey, Column] = {}
-    for column in block.columns:
+    for column in block.table:
         data_type = column.data_type
         assert data_type is not None, f"{column.name} is not typed yet"
         if data_type in NUMBERS:
@@ -342,6 +349,13 @@ class MergedOrder:
         table = np.concatenate(list(map(table_of, self._numbers)), axis=1)
         return DeviceRows(self.devices, self.ends, self.times, self._number_columns(table, self._order, self._last))
 
+    def sparse_rows(self) -> DeviceRows:
+        """Like `all_rows`, but sparse however many cells are filled."""
+        columns = _sparse_columns(
+            [(part.columns, 0, len(part)) for part in self._parts], self._order, self._last, len(self)
+        )
+        return DeviceRows(self.devices, self.ends, self.times, columns)
+
     def _number_columns(
         self, table: NDArray[np.int64], taken: Positions | None, run_ends: Positions | None
     ) -> dict[ColumnKey, Column]:
@@ -377,6 +391,10 @@ class MergedOrder:
             columns = _sparse_columns(self._pieces(spans), taken, run_ends, len(times))
         else:
             pieces = self._pieces(spans)
+            if len(pieces) > 1 and all(isinstance(own, SparseColumns) for own, _, _ in pieces):
+                # Otherwise each column would be searched in each piece.
+                pieces = [(_sparse_columns(pieces, taken, run_ends, len(times)), 0, len(times))]
+                taken = run_ends = None
             columns = {key: _column(pieces, key, taken, run_ends) for key in keys}
         return DeviceRows(self.devices[first : last + 1], ends, times, columns)
 

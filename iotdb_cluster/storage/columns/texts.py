@@ -9,30 +9,26 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
-from numpy.typing import NDArray
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW, column_from_arrow
-from iotdb_cluster.storage.columns.blocks import ENDS, Ends, Positions, present_of, text_buffers
+from iotdb_cluster.storage.columns.blocks import ENDS, present_of, text_buffers
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import CONVERTERS, array_of, refused
-from iotdb_cluster.types.block import BlockColumn, Packed
+from iotdb_cluster.types.block import BlockColumn
 from iotdb_cluster.types.schema import DataType
 
 try:
     # The public module has the same names. But it builds hundreds of functions when it loads, which slows each start.
-    from pyarrow._compute import CastOptions, TakeOptions, call_function
+    from pyarrow._compute import CastOptions, call_function
 except ImportError:
-    from pyarrow.compute import CastOptions, TakeOptions, call_function
+    from pyarrow.compute import CastOptions, call_function
 
 _INTEGER_CHARACTERS = b"0123456789-"
 _DECIMAL_CHARACTERS = b"0123456789+-.eE"
 _ODD_LETTERS = {DataType.INT32: b"xX", DataType.INT64: b"xX", DataType.FLOAT: b"nN", DataType.DOUBLE: b"nN"}
 """One of them is in each text that is a number for Arrow, but not a decimal one."""
 _OPTIONS = {data_type: CastOptions(target_type=ARROW[data_type]) for data_type in _ODD_LETTERS}
-_SMALL_BYTES = 20_000
-"""Arrow copies texts faster than numpy, but a call takes 0.05 ms."""
-_UNCHECKED = TakeOptions(boundscheck=False)
 
 
 class Texts:
@@ -116,20 +112,3 @@ def numbers_of(columns: Sequence[Texts], data_type: DataType, wanted: Mask | Non
         return None
     values = column_from_arrow(pa.chunked_array([numbers]), data_type).values
     return [Column(own, mask) for own, mask in zip(values.reshape(len(columns), rows), masks, strict=True)]
-
-
-def joined_parts(data: NDArray[np.uint8], starts: Positions, sizes: Positions) -> tuple[Ends, Packed]:
-    """Copy parts of `data` one after the other. Also return the end of each part in the copy."""
-    ends = np.cumsum(sizes, dtype=ENDS)
-    if ends[-1] < _SMALL_BYTES:
-        # For each byte of the copy, its position in `data`.
-        return ends, data[np.arange(ends[-1]) + np.repeat(starts - (ends - sizes), sizes)].data
-    # In an array of Arrow, each element begins where the one before ends. So the array has the parts and the gaps
-    # between them in turn, and every second element is taken.
-    offsets = np.zeros(2 * len(starts) + 2, ENDS)
-    offsets[1:-1:2] = starts
-    offsets[2:-1:2] = starts + sizes
-    offsets[-1] = len(data)
-    parts = pa.Array.from_buffers(pa.binary(), len(offsets) - 1, [None, pa.py_buffer(offsets), pa.py_buffer(data)])
-    wanted = pa.Array.from_buffers(pa.int64(), len(starts), [None, pa.py_buffer(np.arange(1, len(offsets) - 1, 2))])
-    return ends, memoryview(call_function("array_take", [parts, wanted], _UNCHECKED).buffers()[2])

@@ -18,7 +18,7 @@ from iotdb_cluster.errors import (
     Unsupported,
     ValueRefused,
 )
-from iotdb_cluster.storage.columns.blocks import KEY_OF_HEAD, DeviceRows, joined, rows_of
+from iotdb_cluster.storage.columns.blocks import DeviceRows, joined, rows_of
 from iotdb_cluster.storage.columns.tablets import block_of_tablet, names_of
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangesUnreported
@@ -36,7 +36,14 @@ from iotdb_cluster.storage.timeseries.memory.memtable import RowShape, arrays_of
 from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.read.database import Database, DatabaseView, Indexed, SeriesView
 from iotdb_cluster.storage.timeseries.schema.file import SchemaJournal
-from iotdb_cluster.storage.timeseries.schema.shapes import Refusal, first_refused, row_shape, rows_without_series
+from iotdb_cluster.storage.timeseries.schema.shapes import (
+    CheckedCells,
+    Refusal,
+    checked_block,
+    first_refused,
+    row_shape,
+    rows_without_series,
+)
 from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series
 from iotdb_cluster.storage.timeseries.schema.widening import after_step, broken_watches
 from iotdb_cluster.types.backlog import Span
@@ -323,15 +330,11 @@ class StoreState:
         is_cached = device.template.row_shapes.get(plan.measurements) is not None
         return is_cached or all(name in known for name in plan.measurements)
 
-    def _checked(self, block: Block) -> CheckedLayout:
-        return self.schema.checked(block.devices, tuple(map(KEY_OF_HEAD, block.heads)))
-
     def _fits(self, block: Block) -> bool:
-        layout = self._checked(block)
+        layout = checked_block(self.schema, block)
         if not layout.missing:
             return True
-        is_typed = None not in [column.data_type for column in block.columns]
-        return is_typed and not any(rows_without_series(self.schema, block, layout))
+        return not block.untyped and not any(rows_without_series(self.schema, block, layout))
 
     def _database(self, path: str) -> Database:
         if path not in self.databases:
@@ -406,13 +409,11 @@ class StoreState:
         for database, rows in parts:
             self._add_rows(database, rows)
 
-    def _typed_rows(self, block: Block) -> tuple[DeviceRows, CheckedLayout]:
+    def _typed_rows(self, block: Block) -> tuple[DeviceRows, CheckedLayout | CheckedCells]:
         """The rows of a block as memory holds them, and how they fit the schema."""
-        layout = self._checked(block)
-        if layout.missing:
-            for column in block.columns:
-                if column.data_type is None:
-                    raise ValueRefused(f"{column.name}: texts that the leader did not convert")
+        layout = checked_block(self.schema, block)
+        if layout.missing and (untyped := block.untyped):
+            raise ValueRefused(f"{untyped[0]}: texts that the leader did not convert")
         return rows_of(block, layout.devices), layout
 
     def _by_database(self, rows: DeviceRows) -> list[tuple[Database, DeviceRows]]:

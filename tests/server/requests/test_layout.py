@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from iotdb_cluster.server.requests.ingest import layout
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_rows
+from iotdb_cluster.storage.columns import arrangement
 from iotdb_cluster.storage.columns.blocks import present_of, texts_of
 
 Row = tuple[str, int, list[str]]
@@ -48,10 +48,11 @@ def cells_of(found: RowBlocks, rows: list[Row]) -> dict[Any, str]:
 def test_the_last_row_counts_however_many_blocks_there_are(rows: list[Row]) -> None:
     expected = {(device, time, name): str(at) for at, (device, time, names) in enumerate(rows) for name in names}
     with pytest.MonkeyPatch.context() as patch:
-        for limits in ((65_536, 4_096), (0, 8), (0, 0)):
-            patch.setattr(layout, "_SPARSE_CELLS", limits[0])
-            patch.setattr(layout, "_SPLIT_CELLS", limits[1])
-            patch.setattr(layout, "_SPARSE_FACTOR", 1)
+        for table_cells, own_values in ((4_096, 400), (8, 400), (0, 400), (8, 0)):
+            patch.setattr(arrangement, "SMALL_TABLE_CELLS", table_cells)
+            patch.setattr(arrangement, "OWN_TABLE_VALUES", own_values)
+            patch.setattr(arrangement, "VALUES_PER_COLUMN", 1)
+            patch.setattr(arrangement, "CELLS_PER_VALUE", 1)
             assert expected == cells_of(blocks_of(rows), rows)
 
 

@@ -1,10 +1,14 @@
 """The rows of a request that a user with some grants may write."""
 
+import numpy as np
 import pytest
 
-from iotdb_cluster.server.requests.ingest.layout import blocks_of_rows
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks, blocks_of_rows
 from iotdb_cluster.server.requests.permissions import Permissions, permitted_rows
+from iotdb_cluster.types.plans import BlockPlan
+from iotdb_cluster.types.schema import DataType
 from tests.counting import calls_in
+from tests.storage.timeseries.timeseries_model import block, rows_in, sparse_block
 
 
 class Granted(Permissions):
@@ -41,6 +45,16 @@ def test_only_rows_outside_all_grants_are_refused(devices, grants, refused):
     assert refused == [row for _, rows in permitted.refusals for row in rows]
     kept = sorted(row for each in permitted.blocks for row in each.rows.tolist())
     assert [row for row in range(len(devices)) if row not in refused] == kept
+
+
+@pytest.mark.parametrize("make", [block, sparse_block])
+def test_a_row_needs_a_grant_for_each_of_its_own_values(make):
+    mine, other = {("s", DataType.DOUBLE): 0.5}, {("t", DataType.TEXT): b"x"}
+    rows = [("root.a.x", 1, other), ("root.a.x", 2, mine), ("root.a.x", 3, mine | other), ("root.a.y", 4, other)]
+    given = RowBlocks(4, [PlacedBlock(make("root.a", rows).block, np.arange(4))], [])
+    permitted = permitted_rows(given, Granted("root.a.x.s", "root.a.y"))
+    assert [0, 2] == [row for _, own in permitted.refusals for row in own]
+    assert [[rows[1], rows[3]]] == [rows_in(BlockPlan("root.a", each.block)) for each in permitted.blocks]
 
 
 def test_a_grant_that_covers_all_devices_is_not_checked_for_each():

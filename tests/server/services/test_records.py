@@ -105,7 +105,7 @@ def meaning(rows: RowBlocks) -> tuple[dict[int, Any], dict[int, str], set[Any]]:
     props = set()
     for placed in rows.blocks:
         assert placed.block.rules is CURRENT_WRITES
-        props |= {(column.name, column.data_type, column.props) for column in placed.block.columns}
+        props |= {head for table in placed.as_tables() for head in table.block.heads}
         for at, row in zip(placed.rows.tolist(), rows_in(BlockPlan("", placed.block)), strict=True):
             found.setdefault(at, []).append(row)
     return found, {row: str(error) for error, refused in rows.refusals for row in refused}, props
@@ -178,6 +178,29 @@ def test_names_that_look_like_the_bytes_between_names_are_read_as_the_codec_does
         for device in ("root.sg.a", f"root.sg.{first}", f"root.sg.`{second}`"):
             data = frame([(device, 1, [first], [(1, 5)]), ("root.sg.b", 2, [first, f"{second}s"], [(1, 6), (1, 7)])])
             assert meaning(read(data, PLAIN)) == meaning(read(data, codec)) == meaning(read(data, codec))
+
+
+def changing(count: int, last: list[str] | None = None) -> list[Row]:
+    """Rows that each have other measurements, as from devices that report only changes."""
+    random = Random(count)
+    lists = [[f"s{at}" for at in random.sample(range(30), random.randint(9, 12))] for _ in range(count)]
+    lists[-1] = lists[-1] if last is None else last
+    return [(f"root.sg.d{at}", at, own, [(DataType.DOUBLE, at / 2)] * len(own)) for at, own in enumerate(lists)]
+
+
+@pytest.mark.parametrize("last", [None, [], [""], ["\x0b"], ["a\x0b", "b"], ["a\0\0\0\x01b"], ["y" * 256], ["s", "s"]])
+def test_many_different_lists_are_read_as_the_codec_does(last: list[str] | None) -> None:
+    data = frame(changing(40, last))
+    assert meaning(read(data, PLAIN)) == meaning(read(data))
+
+
+def test_many_different_lists_take_few_calls_for_each_row() -> None:
+    def calls(count: int) -> int:
+        codec, data = current_codec(Limits()), frame(changing(count))
+        read(frame([(f"root.sg.d{at}", 1, ["s"], [(DataType.INT32, 1)]) for at in range(count)]), codec)
+        return calls_in(partial(read, data, codec))
+
+    assert calls(600) - calls(300) <= 300 * 6
 
 
 def test_requests_that_differ_only_in_their_last_row_are_told_apart() -> None:
@@ -303,4 +326,4 @@ def test_a_thousand_tablets_with_measurements_of_their_own_make_no_wide_block() 
     ]
     rows = blocks_of_tablets(given, is_aligned=False)
     assert 1000 == len(meaning(rows)[0])
-    assert all(len(each.block.columns) * each.block.rows <= 65_536 for each in rows.blocks)
+    assert 200_000 > sum(each.block.value_bytes for each in rows.blocks)

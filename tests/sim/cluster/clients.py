@@ -32,7 +32,7 @@ from tests.sim.cluster.oracle import Attempt, Fate, Key, Oracle, Reading, Series
 from tests.sim.cluster.scheduler import MS, Act, Scheduler, Task
 from tests.sim.cluster.trace import Trace
 from tests.sim.linearizability import ABSENT
-from tests.storage.timeseries.timeseries_model import device_rows
+from tests.storage.timeseries.timeseries_model import device_rows, sparse_block
 
 CLIENT_PORT = 55560
 DATA_PORT = 40010
@@ -310,12 +310,17 @@ class Client:
             around.trace.note(self.place, "insertRowInBatch", attempt.number, fate.value, text)
 
     async def _insert_blocks(self, session: tuple[Connection, int], rows: list[Any], rules: WriteRules) -> list[Any]:
-        """A status or an exception for each row."""
-        blocks = [encode_plan(BlockPlan("root", block_of(device_rows([row]), rules=rules))) for row in rows]
+        """A status or an exception for each row. Each is a table of its own, or they share a sparse block."""
+        order = list(range(len(rows)))
+        if self.around.cells // 6 % 2:
+            order.sort(key=lambda row: rows[row][0])
+            blocks = [encode_plan(sparse_block("root", rows, rules))]
+        else:
+            blocks = [encode_plan(BlockPlan("root", block_of(device_rows([row]), rules=rules))) for row in rows]
         answer = await self._call(session[0], "insertBlocks", (structs.InsertBlocksRequest(session[1], blocks),))
         if isinstance(answer, Exception) or not answer.refused:
             return [answer if isinstance(answer, Exception) else answer.status] * len(rows)
-        refused = {row: each.status for each in answer.refused for row in decode_positions(each.rows)}
+        refused = {order[row]: each.status for each in answer.refused for row in decode_positions(each.rows)}
         return [refused.get(row, status()) for row in range(len(rows))]
 
     async def read_series(self, host: str | None = None, series: Series | None = None) -> Reading | None:

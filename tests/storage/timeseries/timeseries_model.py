@@ -1,6 +1,7 @@
 """What a group's store should hold, as dicts: the rules once more, written the slow and obvious way."""
 
 import math
+import struct
 from dataclasses import dataclass, field
 from fractions import Fraction
 from typing import Any
@@ -13,6 +14,7 @@ from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of, rows_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import array_of
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.block import PLAIN_KINDS, Block, CellList
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, GroupByWindows, Not, Or
 from iotdb_cluster.types.plans import (
     BlockPlan,
@@ -31,6 +33,7 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Properties
 from iotdb_cluster.types.ttl_rules import expired_for
+from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 
 PACKED = {
     DataType.BOOLEAN: "u1",
@@ -81,6 +84,39 @@ def device_rows(rows: list[tuple[str, int, Cells]]) -> DeviceRows:
 def block(database: str, rows: list[tuple[str, int, Cells]]) -> BlockPlan:
     """A block from Python values, as it comes out of the log."""
     plan = decode_plan(encode_plan(BlockPlan(database, block_of(device_rows(rows)))))
+    assert isinstance(plan, BlockPlan)
+    return plan
+
+
+def sparse_block(
+    database: str,
+    rows: list[tuple[str, int, Cells]],
+    rules: WriteRules = V2020_WRITES,
+    props: dict[str, Properties] | None = None,
+) -> BlockPlan:
+    """Like `block`, but sparse. It is packed value by value, as the description of the format says."""
+    rows, props = sorted(rows, key=lambda row: row[0]), props or {}
+    devices = sorted({device for device, _, _ in rows})
+    row_ends = np.cumsum([sum(device == name for device, _, _ in rows) for name in devices], dtype="<i4")
+    cells = [(*key, own[key]) for _, _, own in rows for key in sorted(own)]
+    names = sorted({name for name, _, _ in cells})
+    special_kinds = tuple(sorted({(data_type, props[name]) for name, data_type, _ in cells if name in props}))
+    kinds = PLAIN_KINDS + special_kinds
+    forms = {DataType.FLOAT: "<f4x", DataType.DOUBLE: "<d"}
+    values = [(data_type, len(value) if data_type is DataType.TEXT else value) for _, data_type, value in cells]
+    listed = CellList(
+        names=tuple(names),
+        special_kinds=special_kinds,
+        ends=np.cumsum([len(own) for _, _, own in rows], dtype="<i4").tobytes(),
+        name_of=np.array([names.index(name) for name, _, _ in cells], "<i4").tobytes(),
+        kind_of=bytes([kinds.index((data_type, props.get(name, ()))) for name, data_type, _ in cells]),
+        values=b"".join([struct.pack(forms.get(data_type, "<q"), value) for data_type, value in values]),
+        texts=b"".join([value for _, data_type, value in cells if data_type is DataType.TEXT]),
+    )
+    times = np.array([time for _, time, _ in rows], "<i8").tobytes()
+    plan = decode_plan(
+        encode_plan(BlockPlan(database, Block(tuple(devices), row_ends.tobytes(), times, listed, rules)))
+    )
     assert isinstance(plan, BlockPlan)
     return plan
 

@@ -38,6 +38,7 @@ from tests.storage.timeseries.timeseries_model import (
     create,
     fulfils,
     read_all,
+    sparse_block,
     tablet,
 )
 
@@ -177,7 +178,7 @@ class World:
             if cells:
                 rows.append((device, self.random.choice(TIMES), cells))
         if rows:
-            self.write(block(database, rows))
+            self.write((block if len(rows) % 2 else sparse_block)(database, rows))
 
     def create_many(self) -> None:
         database = self.random.choice(DATABASES)

@@ -14,6 +14,7 @@ from iotdb_cluster.apps.backup.rescue.logged_writes import (
     fitting_types,
     last_types,
     plan_in,
+    tables_in,
     wider_type_for,
 )
 from iotdb_cluster.apps.backup.rescue.store_copy import StoreCopy
@@ -130,7 +131,7 @@ class LenientReplay:
         else:
             if plan.database != ROOT:
                 self._create_database(plan.database)
-            for block in plan.blocks:
+            for block in tables_in(plan):
                 self._write_block(block)
 
     def _write_row(self, row: InsertPlan) -> None:

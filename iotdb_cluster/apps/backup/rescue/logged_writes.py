@@ -7,6 +7,7 @@ import numpy as np
 
 from iotdb_cluster.cluster.datagroup.entries import Change, RoutedPlan, decode_entry
 from iotdb_cluster.storage.columns.blocks import ENDS, counts_of, present_of
+from iotdb_cluster.storage.columns.rearrangement import as_tables
 from iotdb_cluster.storage.columns.values import CONVERTERS
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.entries import Entry
@@ -27,10 +28,15 @@ def plan_in(entry: Entry) -> Change:
     return change.plan if isinstance(change, RoutedPlan) else change
 
 
+def tables_in(plan: BlockPlan | BlockListPlan) -> list[Block]:
+    """The rows of a plan without sparse blocks. The rows of each device keep their order."""
+    return [table for block in plan.blocks for table, _ in as_tables(block)]
+
+
 def filled_columns(block: Block) -> Iterator[tuple[str, BlockColumn]]:
-    """Each device of a block with each column in which it has a value."""
+    """Each device of a table with each column in which it has a value."""
     ends = np.frombuffer(block.row_ends, ENDS)
-    for column in block.columns:
+    for column in block.table:
         devices: Iterable[str] = block.devices
         if (present := present_of(column, block.rows)) is not None:
             devices = compress(devices, np.logical_or.reduceat(present, ends - counts_of(ends)))
@@ -42,7 +48,7 @@ def last_types(entries: Iterable[Entry]) -> dict[SeriesKey, DataType | None]:
     types: dict[SeriesKey, DataType | None] = {}
     for plan in map(plan_in, entries):
         if isinstance(plan, BlockPlan | BlockListPlan):
-            for block in plan.blocks:
+            for block in tables_in(plan):
                 types |= {(device, column.name): column.data_type for device, column in filled_columns(block)}
         elif isinstance(plan, WidenPlan) and plan.step is WidenStep.FINISH:
             types[split_series(plan.path)] = plan.data_type

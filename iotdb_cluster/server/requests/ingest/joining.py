@@ -11,16 +11,14 @@ from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import NamedTuple
 
-import numpy as np
-
 from iotdb_cluster.clock import Clock, Deadline
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.batching import ExpectedCallers
 from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.pending import Pending, pause
-from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refusals, Refused, RowBlocks, share_devices
+from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refusals, Refused, RowBlocks, merged, share_devices
 from iotdb_cluster.server.requests.ingest.parts import common_database, groups_of
-from iotdb_cluster.storage.columns.block_rows import kind_of, merged_blocks
+from iotdb_cluster.storage.columns.block_rows import kind_of
 from iotdb_cluster.types.identity import GroupId
 
 HOLD_MAX_MS = 250
@@ -215,7 +213,7 @@ class RequestJoiner:
 
 
 def joined_requests(requests: Sequence[RowBlocks]) -> RowBlocks:
-    """One request with the rows of all. Blocks with the same columns are merged."""
+    """One request with the rows of all. Tables with the same columns are merged, and so are sparse blocks."""
     if len(requests) == 1:
         return requests[0]
     by_kind: dict[object, list[PlacedBlock]] = {}
@@ -228,14 +226,7 @@ def joined_requests(requests: Sequence[RowBlocks]) -> RowBlocks:
             )
         refusals += [(error, [start + row for row in positions]) for error, positions in request.refusals]
         start += request.count
-    return RowBlocks(start, list(map(_merged, by_kind.values())), refusals)
-
-
-def _merged(blocks: Sequence[PlacedBlock]) -> PlacedBlock:
-    if len(blocks) == 1:
-        return blocks[0]
-    block, rows = merged_blocks([each.block for each in blocks])
-    return PlacedBlock(block, np.concatenate([each.rows for each in blocks])[rows])
+    return RowBlocks(start, list(map(merged, by_kind.values())), refusals)
 
 
 def errors_by_request(refused: Refused, requests: Sequence[RowBlocks]) -> list[Refused]:

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import numpy as np
 
@@ -16,10 +16,11 @@ from iotdb_cluster.server.requests.ingest.layout import (
     RowKind,
     RowLayout,
     RowNames,
-    layout_of,
     stored_device,
 )
 from iotdb_cluster.storage.columns.blocks import ENDS
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.block import Block, BlockColumn
 from iotdb_cluster.types.bounded_cache import BoundedCache
@@ -98,10 +99,27 @@ class TypedRecords(NamedTuple):
     """Only those of texts are needed."""
 
     def layout(self, names: RowNames, is_aligned: bool) -> RowLayout:
-        kinds = [columns_of(names.lists[number], types, is_aligned=is_aligned) for number, types in self.kinds]
-        return layout_of(
-            names.devices, names.counts, self.kind_of, kinds, CURRENT_WRITES, are_checked=names.are_checked
-        )
+        lists = names.lists
+        list_of = np.array([number for number, _ in self.kinds], np.intp)
+        lengths = lists.lengths[list_of]
+        listed = zip(self.kinds, lengths.tolist(), strict=True)
+        types = np.frombuffer(b"".join([types or bytes(length) for (_, types), length in listed]), np.uint8)
+        name_of = lists.numbers[ranges(lists.bounds[list_of], lengths)]
+        keys, numbers = np.unique(name_of * len(_WIDTHS) + types, return_inverse=True)
+        stored = list(map(stored_nodes(lists.fields).__getitem__, (keys // len(_WIDTHS)).tolist()))
+        columns = _columns(stored, (keys % len(_WIDTHS)).tolist(), is_aligned=is_aligned)
+        shapes = Shapes(columns, numbers, np.append(0, lengths.cumsum()))
+        odd = {kind for kind, (_, types) in enumerate(self.kinds) if types is None}
+        odd.update((shapes.bounds.searchsorted(shapes.repeated(stored), "right") - 1).tolist())
+        errors = {kind: self._error_of(kind, lists) for kind in odd}
+        return names.layout(shapes, self.kind_of, errors, CURRENT_WRITES)
+
+    def _error_of(self, kind: int, lists: Shapes[str]) -> RequestError:
+        """Why the records of a kind are malformed."""
+        number, types = self.kinds[kind]
+        error = columns_of(cast(tuple[str, ...], lists[number]), types, is_aligned=False)
+        assert isinstance(error, RequestError)
+        return error
 
 
 def typed_records(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords:
@@ -112,9 +130,11 @@ def typed_records(data: bytes, begins: Positions, sizes: Positions, names: RowNa
 def _alike(data: bytes, begins: Positions, sizes: Positions, names: RowNames) -> TypedRecords | None:
     """Decode one record for each list of measurements, and check that the others have the same types.
 
-    None if they have not, or if there are texts, which vary in length.
+    None if they have not, if there are texts, which vary in length, or if too many records would be decoded.
     """
-    list_of, counts, own_counts = names.list_of, names.counts, list(map(len, names.lists))
+    if len(names.lists) > _VALUES_PER_STEP:
+        return None
+    list_of, counts, own_counts = names.list_of, names.counts, names.lists.lengths.tolist()
     samples = np.zeros(len(own_counts), np.int64)
     if len(samples) > 1:
         samples[list_of] = np.arange(len(list_of))
@@ -198,6 +218,10 @@ def _new_columns(measurements: Sequence[str], types: Sequence[int], *, is_aligne
     names = stored_nodes(measurements)
     if repeated := repeated_measurement(names):
         return repeated
+    return _columns(names, types, is_aligned=is_aligned)
+
+
+def _columns(names: Sequence[str], types: Sequence[int], *, is_aligned: bool) -> list[RowColumn]:
     aligned = ((ALIGNED, "true"),) if is_aligned else ()
     return [RowColumn(name, TYPES[each][0], aligned + TYPES[each][1]) for name, each in zip(names, types, strict=True)]
 

@@ -184,6 +184,8 @@ class Router:
     async def _parts(self, insert: _Insert) -> list[Part]:
         """Divide the unsent rows among the data groups. Rows that can have no database are refused."""
         state = self._cluster.ready_state()
+        if not supports(state.format, Feature.SPARSE_BLOCKS):
+            insert.unsent = [table for each in insert.unsent for table in each.as_tables()]
         may_list = insert.is_first_attempt and supports(state.format, Feature.BLOCK_LISTS)
         if may_list and (part := single_part(state, self._cluster.ready_table(), insert.unsent)):
             return [part]

@@ -7,6 +7,7 @@ import numpy as np
 
 from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, RowColumn, layout_of
+from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import PACKED, Value, array_of
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, properties_of
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
@@ -39,5 +40,7 @@ def blocks_of_typed_rows(rows: Sequence[TypedRow]) -> RowBlocks:
     counts = np.fromiter([len(row.columns) for row in rows], np.int64, len(rows))
     kinds: dict[tuple[RowColumn, ...], int] = {}
     kind_of = [kinds.setdefault(row.columns, len(kinds)) for row in rows]
-    layout = layout_of([row.device for row in rows], counts, kind_of, list(kinds), CURRENT_WRITES)
+    shapes = Shapes.of(list(kinds))
+    shapes = shapes.with_last_of_each([column.name for column in shapes.fields])
+    layout = layout_of([row.device for row in rows], counts, shapes, np.array(kind_of, np.int64), {}, CURRENT_WRITES)
     return layout.filled_with([row.time for row in rows], [value for row in rows for value in row.values])

@@ -22,8 +22,9 @@ from iotdb_cluster.server.requests.series_copies import create_copies
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.statements import DeleteData
-from iotdb_cluster.storage.columns.blocks import DeviceRows, block_of
+from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
+from iotdb_cluster.storage.columns.rearrangement import blocks_without_empty_cells
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.jobs import safe_text
@@ -121,7 +122,7 @@ def _parts_of(rows: DeviceRows, max_bytes: int) -> Iterator[DeviceRows]:
 
 
 async def _insert(call: PipeCall, writes: Writes, rows: DeviceRows) -> int:
-    blocks = RowBlocks(len(rows), [PlacedBlock(block_of(rows), np.arange(len(rows)))], [])
+    blocks = RowBlocks(len(rows), [PlacedBlock(*each) for each in blocks_without_empty_cells(rows)], [])
     refused = await writes.insert_rows(blocks, call.deadline)
     return count_expired_points(rows, refused)
 

@@ -9,15 +9,15 @@ from iotdb_cluster.server.requests.ingest.layout import (
     PlacedBlock,
     Refusals,
     RowBlocks,
-    RowColumn,
-    parts_by_block,
+    merged,
     stored_device,
 )
 from iotdb_cluster.server.requests.ingest.records import TYPES, columns_of
 from iotdb_cluster.server.requests.permissions import INSERT_TIMESERIES, Permissions
-from iotdb_cluster.storage.columns.block_rows import chosen_rows
-from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of, joined_column, rows_of
-from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.arrangement import OWN_TABLE_VALUES
+from iotdb_cluster.storage.columns.block_rows import chosen_rows, kind_of
+from iotdb_cluster.storage.columns.blocks import rows_of
+from iotdb_cluster.storage.columns.rearrangement import rearranged
 from iotdb_cluster.storage.columns.tablets import Tablet, block_values, number_block, split_columns
 from iotdb_cluster.types.block import WIDE_NUMBERS, Block, BlockColumn
 from iotdb_cluster.types.paths import series_path, stored_nodes
@@ -29,23 +29,15 @@ def blocks_of_tablets(tablets: Sequence[Tablet], *, is_aligned: bool) -> RowBloc
     """The tablets of a request as blocks. All rows of a tablet have the position of the tablet."""
     refusals: Refusals = []
     found: list[PlacedBlock] = []
-    kinds: list[Sequence[RowColumn]] = []
     for position, tablet in enumerate(tablets):
         try:
-            block, kind = _read(tablet, is_aligned=is_aligned)
+            block = _read(tablet, is_aligned=is_aligned)
         except RequestError as refusal:
             refusals.append((refusal, [position]))
             continue
         if block.rows and block.columns:
             found.append(PlacedBlock(block, np.frombuffer(position.to_bytes(8, "little") * block.rows, "<i8")))
-            kinds.append(kind)
-    if len(found) > 1:
-        by_device: dict[str, list[int]] = {}
-        for at, each in enumerate(found):
-            by_device.setdefault(each.block.devices[0], []).append(at)
-        shared = parts_by_block(by_device, [each.block.rows for each in found], range(len(found)), kinds)
-        found = [_stacked([found[at] for own in parts.values() for at in own]) for parts in shared]
-    return RowBlocks(len(tablets), found, refusals)
+    return RowBlocks(len(tablets), _joined(found) if len(found) > 1 else found, refusals)
 
 
 def check_privilege(tablet: Tablet, permissions: Permissions) -> None:
@@ -63,7 +55,7 @@ def check_privilege(tablet: Tablet, permissions: Permissions) -> None:
         raise permissions.refusal(INSERT_TIMESERIES, paths or [device])
 
 
-def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColumn]]:
+def _read(tablet: Tablet, *, is_aligned: bool) -> Block:
     """Decode a tablet, without rows that have no value; raises `RequestError` if it is invalid."""
     device = stored_device(tablet.device)
     tablet.check_counts()
@@ -73,7 +65,7 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColum
         raise kind
     data_types = [TYPES[each][0] for each in tablet.types]
     if names and WIDE_NUMBERS.issuperset(data_types) and len(data) == 8 * rows * len(names):
-        return number_block(device, tuple(kind), tablet.times, (data,), CURRENT_WRITES), kind
+        return number_block(device, tuple(kind), tablet.times, (data,), CURRENT_WRITES)
     values, end = split_columns(data, 0, names, data_types, rows)
     bits = _present(names, rows, data[end:]) if end < len(data) else [None] * len(values)
     columns = [
@@ -84,7 +76,7 @@ def _read(tablet: Tablet, *, is_aligned: bool) -> tuple[Block, Sequence[RowColum
     block = Block((device,), rows.to_bytes(4, "little"), times, tuple(columns), CURRENT_WRITES)
     if rows and None not in bits:
         block = chosen_rows(block, np.flatnonzero(rows_of(block).has_value()))
-    return block, kind
+    return block
 
 
 def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes | None]:
@@ -108,20 +100,28 @@ def _present(measurements: Sequence[str], rows: int, data: bytes) -> list[bytes 
     return masks
 
 
-def _stacked(tablets: Sequence[PlacedBlock]) -> PlacedBlock:
-    """Join tablets, which are sorted by device, to one block."""
-    parts = [rows_of(each.block) for each in tablets]
-    props = {
-        (column.name, column.data_type): column.props
-        for each in reversed(tablets)
-        for column in each.block.columns
-        if column.data_type is not None
-    }
-    pieces = [(part.columns, 0, len(part)) for part in parts]
-    keys = dict.fromkeys(key for part in parts for key in part.columns)
-    columns = {key: Column(*joined_column(pieces, key)) for key in keys}
-    last = [at for at, part in enumerate(parts) if at + 1 == len(parts) or parts[at + 1].devices != part.devices]
-    ends = np.cumsum([len(part) for part in parts], dtype=ENDS)[last]
-    times = np.concatenate([part.times for part in parts])
-    rows = DeviceRows(tuple(parts[at].devices[0] for at in last), ends, times, columns)
-    return PlacedBlock(block_of(rows, props, CURRENT_WRITES), np.concatenate([each.rows for each in tablets]))
+def _joined(tablets: Sequence[PlacedBlock]) -> list[PlacedBlock]:
+    """Join tablets to few blocks. All rows of a device are in one of them, in their order."""
+    kinds: dict[object, int] = {}
+    numbers = [kinds.setdefault(kind_of(each.block), len(kinds)) for each in tablets]
+    if len(kinds) == 1:
+        return [merged(tablets)]
+    number_of_device: dict[str, int | None] = {}
+    value_bytes = [0] * len(kinds)
+    for each, number in zip(tablets, numbers, strict=True):
+        value_bytes[number] += each.block.value_bytes
+        if number_of_device.setdefault(each.block.devices[0], number) != number:
+            number_of_device[each.block.devices[0]] = None
+    # Tables of one kind are only copied. All others are listed value by value, which costs more for large ones.
+    alike: dict[int | None, list[PlacedBlock]] = {}
+    for each in tablets:
+        common = number_of_device[each.block.devices[0]]
+        is_large = common is not None and value_bytes[common] >= 8 * OWN_TABLE_VALUES
+        alike.setdefault(common if is_large else None, []).append(each)
+    others = alike.pop(None, [])
+    found = list(map(merged, alike.values()))
+    if others:
+        rows = np.concatenate([each.rows for each in others])
+        selections = rearranged([each.block for each in others], allows_sparse=True)
+        found += [PlacedBlock(block, rows[own]) for block, own in selections]
+    return found

@@ -47,7 +47,8 @@ from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.storage.columns.values import is_large_integer
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.devices import STRONG_READS
-from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.dialect import NODE_FORMAT, ClientProtocol
+from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
@@ -84,13 +85,16 @@ class ClientService(ClientCalls[structs.TSStatus]):
         )
         if STRONG_READS in configuration:
             session.consistency = CONSISTENCY_STRONG
+        # IoTDB 0.10 sends no configuration, which means milliseconds.
         precision = self._node.precision
+        answered = {} if precision is Precision.MS else {"timestamp_precision": precision.value}
+        if NODE_FORMAT in configuration:
+            answered[NODE_FORMAT] = str(NEWEST_FORMAT)
         return structs.TSOpenSessionResp(
             status=status(message="Login successfully"),
             serverProtocolVersion=PROTOCOL_V1,
             sessionId=session.id,
-            # IoTDB 0.10 sends no configuration, which means milliseconds.
-            configuration=None if precision is Precision.MS else {"timestamp_precision": precision.value},
+            configuration=answered or None,
         )
 
     async def has_default_password(self, connection: Caller) -> bool:

@@ -36,6 +36,9 @@ from iotdb_cluster.types.schema import DataType
 ROWS_PER_BLOCK = 512
 """Single rows wait until there are this many, and then become a block."""
 
+_SINGLE_ROW_VALUES = 64
+"""A sparse row with more values stays a block. Its shape would cost more than that, and may never come again."""
+
 _ROW_BYTES = 160
 _VALUE_BYTES = 40
 
@@ -244,12 +247,14 @@ class MemoryTable:
 
     def add(self, rows: DeviceRows, clean: int) -> int:
         """Add rows that are newer than all others. Return by how many bytes the memory grew."""
-        if len(rows) == 1:
+        is_listed = type(rows.columns) is SparseColumns
+        if len(rows) == 1 and not (is_listed and rows.points > _SINGLE_ROW_VALUES):
             # As a block of its own, a row would take ten times as much memory.
             return self.add_row(_single_row(rows), clean)
         follows_waiting_rows = bool(self.rows) and not self._row_devices.isdisjoint(rows.devices)
         grown = self.settle() if follows_waiting_rows else 0
-        if type(rows.columns) is not NumberArrays and is_sparse(rows.points, len(rows), len(rows.columns)):
+        is_table = not is_listed and type(rows.columns) is not NumberArrays
+        if is_table and is_sparse(rows.points, len(rows), len(rows.columns)):
             rows = replace(rows, columns=SparseColumns.of(len(rows), cells_of(rows.columns, len(rows))))
         return grown + self._append(rows, clean)
 
@@ -331,6 +336,11 @@ def _single_row(rows: DeviceRows) -> Row:
         shape = shape_of(tuple(rows.columns))
         numbers = struct.unpack(_format_of(shape.keys), rows.columns.source.values)
         return rows.devices[0], int(rows.times[0]), shape, numbers
+    if isinstance(rows.columns, SparseColumns):
+        by_type = rows.columns.cells.items()
+        keys = tuple([(cells.names[at], data_type) for data_type, cells in by_type for at in cells.columns.tolist()])
+        listed = tuple([value for _, cells in by_type for value in cells.values.tolist()])
+        return rows.devices[0], int(rows.times[0]), shape_of(keys), listed
     present = [(key, column) for key, column in rows.columns.items() if column.valid is None or column.valid[0]]
     values = tuple([python_value(native(column.values, key[1]), 0) for key, column in present])
     return rows.devices[0], int(rows.times[0]), shape_of(tuple([key for key, _ in present])), values

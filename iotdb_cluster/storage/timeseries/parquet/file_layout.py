@@ -162,8 +162,10 @@ def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
     """The same points in few parts, if many parts have few different sets of columns.
 
     A collector sends a small block for each kind of device. Each column of each row group would visit all of them.
+    Sparse parts count as one kind.
     """
     kinds: dict[frozenset[ColumnKey], list[DeviceRows]] = {}
+    sparse: list[DeviceRows] = []
     by_heads: dict[int, list[DeviceRows]] = {}
     for part in parts:
         columns = part.columns
@@ -173,12 +175,14 @@ def joined_by_kind(parts: Sequence[DeviceRows]) -> Sequence[DeviceRows]:
                 by_heads[heads] = kinds.setdefault(frozenset(columns), [])
             by_heads[heads].append(part)
         elif isinstance(columns, SparseColumns):
-            return parts
+            sparse.append(part)
         else:
             kinds.setdefault(frozenset(columns), []).append(part)
-    if not 1 < len(kinds) <= len(parts) // 2:
+    if (len(kinds) < 2 and not sparse) or len(kinds) + bool(sparse) > len(parts) // 2:
         return parts
     found = [joined(own) for own in kinds.values()]
+    if sparse:
+        found.append(MergedOrder(sparse).sparse_rows())
     devices = [device for part in found for device in part.devices]
     if len(set(devices)) == len(devices):
         return found

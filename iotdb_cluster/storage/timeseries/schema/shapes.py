@@ -1,22 +1,44 @@
 """Checks that the series of rows and blocks exist and have the right types."""
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.errors import RequestError, ValueRefused, WrongType
-from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, counts_of, present_of, rows_by_device
+from iotdb_cluster.storage.columns.blocks import (
+    ENDS,
+    KEY_OF_HEAD,
+    ColumnKey,
+    Positions,
+    counts_of,
+    present_of,
+    rows_by_device,
+)
+from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.values import CONVERTERS, refused
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape, shape_of
-from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, SchemaTree
-from iotdb_cluster.types.block import Block
+from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, DeviceKinds, SchemaTree
+from iotdb_cluster.types.block import Block, CellList
 from iotdb_cluster.types.paths import series_path
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import widening_advice
 
 Refusal = tuple[RequestError, NDArray[np.intp]]
 """An error, and the positions of the rows that it refuses."""
+
+NO_SERIES = 255
+"""Stands for the type of a series that does not exist."""
+
+
+class CheckedCells(NamedTuple):
+    """How the values of a sparse block fit the schema."""
+
+    devices: tuple[str, ...]
+    """As in `CheckedLayout`."""
+    missing: dict[tuple[int, ColumnKey], list[int]]
+    """By the position of a device and a column: the rows with a value that has no such series."""
 
 
 def row_shape(schema: SchemaTree, device: Device, measurements: tuple[str | None, ...]) -> RowShape:
@@ -43,10 +65,45 @@ def first_refused(shape: RowShape, values: tuple[str | None, ...]) -> ValueRefus
     raise AssertionError("every value converts")
 
 
-def rows_without_series(schema: SchemaTree, block: Block, layout: CheckedLayout) -> Iterator[Refusal]:
+def checked_block(schema: SchemaTree, block: Block) -> CheckedLayout | CheckedCells:
+    """Compare a block with the schema. For any thread, without a lock."""
+    if not isinstance(block.columns, CellList):
+        return schema.checked(block.devices, tuple(map(KEY_OF_HEAD, block.heads)))
+    cells = CellArrays.of(block.columns)
+    device_of = cells.device_of(block.row_ends)
+    misfits = np.flatnonzero(types_of_series(schema.kinds_of(block.devices), cells, device_of) != cells.types)
+    missing: dict[tuple[int, ColumnKey], list[int]] = {}
+    if len(misfits):
+        lists = [array[misfits].tolist() for array in (device_of, cells.name_of, cells.types, cells.rows)]
+        types = list(DataType)
+        for place, name, data_type, row in zip(*lists, strict=True):
+            missing.setdefault((place, (cells.names[name], types[data_type])), []).append(row)
+    here = [device.path for device in map(schema.devices.get, block.devices) if device is not None]
+    return CheckedCells(tuple(here) if len(here) == len(block.devices) else block.devices, missing)
+
+
+def types_of_series(known: DeviceKinds, cells: CellArrays, device_of: Positions) -> NDArray[np.uint8]:
+    """For each value of a sparse block, the type of its series, or `NO_SERIES`."""
+    # Similar devices share their series, so each name is looked up once for each kind of device.
+    count = len(cells.names)
+    if len(known.kinds) == 1:
+        found = list(map(known.kinds[0].get, cells.names))
+        pair_of = cells.name_of
+    else:
+        pairs, pair_of = np.unique(known.kind_of[device_of] * count + cells.name_of, return_inverse=True)
+        found = [known.kinds[pair // count].get(cells.names[pair % count]) for pair in pairs.tolist()]
+    types = bytes([NO_SERIES if series is None else series.data_type for series in found])
+    return np.frombuffer(types, np.uint8)[pair_of]
+
+
+def rows_without_series(schema: SchemaTree, block: Block, layout: CheckedLayout | CheckedCells) -> Iterator[Refusal]:
     """The rows of a block with a value that has no series of its type, by column and device."""
+    if isinstance(layout, CheckedCells):
+        for (place, key), listed in layout.missing.items():
+            yield _no_series(schema, block.devices[place], key), np.array(listed)
+        return
     for at, is_missing in layout.missing.items():
-        column, ends = block.columns[at], np.frombuffer(block.row_ends, ENDS)
+        column, ends = block.table[at], np.frombuffer(block.row_ends, ENDS)
         assert column.data_type is not None
         lacks, present = is_missing.repeat(counts_of(ends)), present_of(column, block.rows)
         (rows,) = (lacks if present is None else lacks & present).nonzero()
