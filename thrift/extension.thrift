@@ -492,6 +492,8 @@ struct InsertBlocksRequest {
   1: required i64 sessionId
   /** BLOCK plans (payloads.md) of the database `root`: their devices may be of any */
   2: required list<binary> blocks
+  /** From format 8 on: write only if `claimTagKeys` would return this version. That saves a writer of lines the call. */
+  3: optional i64 tagKeysVersion
 }
 
 struct InsertBlocksAnswer {
@@ -499,6 +501,8 @@ struct InsertBlocksAnswer {
   1: required rpc.TSStatus status
   /** `plan` is 0; positions go on from one block to the next */
   2: required list<RefusedRows> refused
+  /** true if nothing was written, because `tagKeysVersion` is not the present one */
+  3: optional bool hasOtherTagKeys
 }
 
 /** Below `path` the levels of device paths stand for these tags. */

@@ -346,18 +346,23 @@ class Session:
         check_all_written(refused, done)
         return points
 
-    def insert_columns(self, groups: Sequence[DeviceColumns] | MixedRows) -> None:
+    def insert_columns(
+        self, groups: Sequence[DeviceColumns] | MixedRows, *, tag_keys_version: int | None = None
+    ) -> None:
         """Write rows of many devices that are in columns already, in as few calls as possible.
 
         For each series and time, the last row counts. Raises `RowsRefused` with the rows that were not written, or only
         in part. Rows are numbered across all groups.
+
+        `tag_keys_version` is for writers of line protocol, whose devices follow from a response to `claim_tag_keys`.
+        Unless a node confirms that version, it writes nothing, and `TagKeysChanged` is raised.
         """
         if not len(groups):
             return
         rows = groups if isinstance(groups, MixedRows) else rows_of_columns(groups)
         refused: Refused = {}
         for parts in calls_of(rows):
-            refused |= self._rows.insert_blocks(parts)
+            refused |= self._rows.insert_blocks(parts, tag_keys_version)
         check_all_written(refused, len(rows))
 
     def delete_data(self, paths: Sequence[str] | str, time: Time) -> None:

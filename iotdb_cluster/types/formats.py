@@ -115,6 +115,7 @@ class Feature(Enum):
     LOST_FILES = FORMAT_7, "pipes from a database that has lost a data file"
 
     SPARSE_BLOCKS = FORMAT_8, "blocks that list only their values"
+    CHECKED_TAG_KEYS = FORMAT_8, "writes that name the version of the tag keys"
 
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format

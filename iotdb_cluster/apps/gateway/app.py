@@ -39,9 +39,9 @@ def application(gateway: Gateway) -> Starlette:
         "GET /metrics": without_login(watch.metrics),
         "GET /metrics/series": series_metrics,
         "GET /settings": influx.settings,
-        "POST /write": collectors.write_v1,
-        "POST /api/v2/write": collectors.write_v2,
-        "POST /api/v3/write_lp": collectors.write_v3,
+        "POST /write": collectors.writes(influx.WriteApi.V1),
+        "POST /api/v2/write": collectors.writes(influx.WriteApi.V2),
+        "POST /api/v3/write_lp": collectors.writes(influx.WriteApi.V3),
         "GET POST /query": collectors.query,
         "POST /api/v2/query": influx.refuse_flux,
     }

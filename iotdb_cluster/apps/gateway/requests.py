@@ -5,7 +5,7 @@ import base64
 import threading
 import time
 import zlib
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Hashable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -21,6 +21,7 @@ from starlette.responses import JSONResponse, Response
 from starlette.types import Receive, Scope, Send
 
 from iotdb_cluster.apps.gateway.browsers import RESPONSE_HEADERS, Browser, Sender, browser_of
+from iotdb_cluster.apps.gateway.joining import Joiner
 from iotdb_cluster.apps.gateway.login_queue import LoginQueue
 from iotdb_cluster.apps.gateway.sessions import Account, Departure, PooledSession, Sessions
 from iotdb_cluster.apps.gateway.settings import GatewaySettings
@@ -66,6 +67,7 @@ class Call:
     browser: Browser | None = None
     """None if a program has sent the request."""
     departure: Departure = field(default_factory=Departure)
+    arrival_ns: int = field(default_factory=time.time_ns)
 
     @cached_property
     def body(self) -> bytes:
@@ -157,6 +159,20 @@ Handler = Callable[[Call], Response]
 AnswerError = Callable[[HttpRefused | RequestError], Response]
 
 
+@dataclass(frozen=True, slots=True)
+class JoinableHandler:
+    """A handler whose concurrent requests may share their work, if they have the same account and key."""
+
+    alone: Handler
+    key_of: Callable[[Call], Hashable | None]
+    """None if a request must run alone. It runs in the event loop, so it must be quick."""
+    together: Callable[[Sequence[Call]], Sequence[Response | None]]
+    """None for each request that had no effect, and must run alone."""
+
+    def __call__(self, call: Call) -> Response:
+        return self.alone(call)
+
+
 def without_login(handler: Handler) -> Handler:
     """Marks a route that tells anybody about the cluster. No password keeps the pages of other sites from it."""
 
@@ -190,6 +206,7 @@ class Gateway:
             registry=self.registry,
         )
         self.threads = {kind: ThreadQueue(settings) for kind in WorkKind}
+        self._joiner: Joiner[Call, Response | None] = Joiner()
         self._held_bytes = 0
         self._held_guard = threading.Lock()
 
@@ -214,7 +231,8 @@ class Gateway:
                 raise HttpRefused(HTTPStatus.FORBIDDEN, text)
             call = Call(request, await self._body(request, hold), self, hold, browser)
             async with self._logins.turn(call.client, call.claimed_account):
-                response = await self._in_thread(handler, call, runs_statements=runs_statements)
+                joined = await self._joined(handler, call) if isinstance(handler, JoinableHandler) else None
+                response = joined or await self._in_thread(handler, call, runs_statements=runs_statements)
         except (HttpRefused, RequestError) as error:
             response = answer_error(error)
         except ClientDisconnect:
@@ -233,6 +251,23 @@ class Gateway:
         if browser is not None:
             response.headers.update(RESPONSE_HEADERS)
         return response
+
+    async def _joined(self, handler: JoinableHandler, call: Call) -> Response | None:
+        """Run a request together with others. None if it must run alone."""
+        account = call.claimed_account
+        # The node counts a wrong password against the address of its sender, so each one needs its own login.
+        if account is None or not self.sessions.was_accepted(account) or (key := handler.key_of(call)) is None:
+            return None
+        return await self._joiner.result((account, key), call, partial(self._run_batch, handler))
+
+    async def _run_batch(self, handler: JoinableHandler, calls: Sequence[Call]) -> Sequence[Response | None]:
+        if len(calls) == 1:
+            return [await self._in_thread(handler, calls[0], runs_statements=False)]
+
+        async def have_all_left() -> bool:
+            return all([await call.request.is_disconnected() for call in calls])
+
+        return await self.threads[WorkKind.QUICK].begin(partial(handler.together, calls), have_all_left)
 
     async def _in_thread(self, handler: Handler, call: Call, *, runs_statements: bool) -> Response:
         is_compressed = "content-encoding" in call.request.headers

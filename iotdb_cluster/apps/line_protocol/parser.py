@@ -15,7 +15,15 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.line_protocol.recordings import Lines, Recordings
 from iotdb_cluster.apps.line_protocol.regular_lines import regular_lines
-from iotdb_cluster.apps.line_protocol.values import HIDDEN, INT64, LineRefused, offsets_in, shown, values_of
+from iotdb_cluster.apps.line_protocol.values import (
+    HIDDEN,
+    INT64,
+    LineRefused,
+    offsets_in,
+    shown,
+    values_of,
+    values_of_few,
+)
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.mistaken_units import mistaken_units
 from iotdb_cluster.storage.columns.shapes import Shapes
@@ -30,6 +38,8 @@ PRECISIONS = {
 
 BATCH_CHARACTERS = 2 * 1024 * 1024
 """Parsing takes many times the memory of the lines. So a large body becomes several batches."""
+FEW_VALUES = 64
+"""For a body with fewer values, array operations take longer to set up than a loop takes."""
 _TIME_MAX_DIGITS = 30
 _GUESSED_UNITS_NS = (10**9, 10**6, 10**3)
 _GUESSED_MAX_NS = 5 * 10**18
@@ -132,7 +142,7 @@ def parse(
     at, number = 0, 1
     while at < len(body):
         end = body.find(b"\n", at + BATCH_CHARACTERS) + 1 or len(body)
-        batch = _regular_batch(body[at:end], number, rules)
+        batch = None if _has_few_values(body) else _regular_batch(body[at:end], number, rules)
         if batch is None:
             yield from _parse_any(body[at:], number, rules)
             return
@@ -150,6 +160,11 @@ def recordings_in(bodies: Callable[[], Iterable[bytes]], precision: str, now_ns:
                 yield batch.rows.devices, batch.rows.times // unit_ns
 
     return Recordings(read, unit_ns, now_ns)
+
+
+def _has_few_values(body: bytes) -> bool:
+    """An estimate, which counts the tags, too."""
+    return len(body) < 64 * FEW_VALUES and body.count(b"=") < FEW_VALUES
 
 
 def _regular_batch(text: bytes, number: int, rules: _TimeRules) -> Batch | None:
@@ -201,10 +216,13 @@ def _batch(split: _Split, rules: _TimeRules) -> Batch | None:
         nothing = np.empty(0, np.int64)
         return Batch(MixedRows((), nothing, Shapes.of(()), nothing, nothing, nothing, ()), (), refused, count)
     numbers, heads, fields, time_texts = zip(*split.lines, strict=True)
-    offsets = offsets_in(fields)
-    if offsets is None:
-        return None
-    values = values_of(offsets, rules.cluster)
+    has_few = len(fields) < FEW_VALUES and "".join(fields).count("=") < FEW_VALUES
+    values = values_of_few(fields, rules.cluster) if has_few else None
+    if values is None:
+        offsets = offsets_in(fields)
+        if offsets is None:
+            return None
+        values = values_of(offsets, rules.cluster)
     refused |= {numbers[row]: reason for row, reason in values.refused.items()}
     times_ns = _times_ns(time_texts, rules.precision, rules.now_ns)
     out_of_range: list[int] = []
@@ -259,9 +277,14 @@ def _split(text: str, at: int, number: int, *, is_utf8: bool, careful: bool) -> 
 
 
 def _add_simple(found: _Split, line: str, number: int) -> bool:
-    """Add a line without escapes. This is the fast path for nearly all lines; False means that it does not apply."""
-    if "\\" in line or "\r" in line:
+    """Add a line without escapes in its fields. This is the fast path; False means that it does not apply."""
+    if "\r" in line:
         return False
+    if "\\" in line:
+        # The ids of OPC UA, such as `ns\=2;s\=a`, have escapes. But they are tags, and no space is escaped in them.
+        head, _, rest = line.partition(" ")
+        if "\\" in rest or head.endswith("\\") or '"' in head:
+            return False
     texts: Sequence[str] = ()
     if '"' in line:
         parts = line.split('"')

@@ -8,14 +8,16 @@ stores the owners, so all gateways choose the same paths.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise, repeat
-from typing import cast
+from typing import NamedTuple, cast
 
+import numpy as np
 import structlog
 
 from iotdb_cluster.apps.line_protocol.parser import Head, head_of
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import ROOT, check_device, node_of
 from iotdb_cluster.types.tag_paths import keyed_name, reserved_name
@@ -57,6 +59,12 @@ class _Database:
         return self.owners.get((f"{self.path}.{node_of(measurement)}", len(keys)))
 
 
+class CachedDevices(NamedTuple):
+    devices: list[str]
+    tag_keys_version: int | None
+    """The devices are right while the cluster has this version. None if no line has tags."""
+
+
 class DevicePaths:
     """Caches owners and devices. Any thread may use it."""
 
@@ -80,10 +88,20 @@ class DevicePaths:
             log.warning("retention_policy_ignored", database=database, policy=policy, reason=advice)
         return path
 
+    def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
+        """Like `devices`, but it does not ask the cluster whether they are still right. None unless all are known."""
+        database = self._cached(path)
+        devices = list(filter(None, map(self._devices.get, zip(repeat(database.stamp), heads))))
+        return (
+            CachedDevices(devices, database.version if _have_tags(heads) else None)
+            if len(devices) == len(heads)
+            else None
+        )
+
     def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
         """The device of each line in the database at `path`, and the errors of the heads that have none."""
         database = self._cached(path)
-        if any("," in head for head in heads):
+        if _have_tags(heads):
             # Another client may have dropped the database, and the owners with it.
             database = self._refreshed(session, database, ())
         devices = list(map(self._devices.get, zip(repeat(database.stamp), heads)))
@@ -104,6 +122,22 @@ class DevicePaths:
             except RequestError as error:
                 errors[text] = error
         return [device or found.get(head, "") for head, device in zip(heads, devices, strict=True)], errors
+
+    def turns_of(self, devices: Sequence[str]) -> list[Positions]:
+        """The rows of each call, for rows whose devices may be new.
+
+        If a field has the path of a device, the earlier line keeps that path. But a node creates the series of a block
+        from the top down. So a device that comes before one above it is written first.
+        """
+        first_rows = {device: row for row, device in reversed(list(enumerate(devices)))}
+        early: set[str] = set()
+        for device, row in first_rows.items():
+            above = device
+            while above := above.rpartition(".")[0]:
+                if first_rows.get(above, row) > row:
+                    early.add(device)
+        is_early = np.fromiter(map(early.__contains__, devices), np.bool_, len(devices))
+        return [np.flatnonzero(is_early), np.flatnonzero(~is_early)] if early else [np.arange(len(devices))]
 
     def next_device(self, path: str, head: str, device: str) -> str | None:
         """The device for a field that `device` cannot have, because no series can lie below another one."""
@@ -147,8 +181,15 @@ class DevicePaths:
         return self._refreshed(session, database, ()) if len(errors) < len(left) else database, errors
 
 
+def _have_tags(heads: Sequence[str]) -> bool:
+    return any("," in head for head in heads)
+
+
 class GivenPaths(DevicePaths):
     """For rows that have the paths of their devices in place of heads."""
+
+    def cached_devices(self, path: str, heads: Sequence[str]) -> CachedDevices | None:
+        return None
 
     def devices(self, session: Session, path: str, heads: Sequence[str]) -> tuple[list[str], dict[str, RequestError]]:
         return list(heads), {}

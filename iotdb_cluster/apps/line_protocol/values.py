@@ -4,7 +4,7 @@ import math
 import re
 import struct
 from collections.abc import Sequence
-from itertools import compress
+from itertools import compress, count
 from typing import NamedTuple
 
 import numpy as np
@@ -162,6 +162,34 @@ def values_of(fields: FieldOffsets, cluster: Precision) -> Values:
     forms, form_of = distinct_parts(*joined_between(lettered, befores[listed] + 1, starts[listed] + 1))
     shapes = _shapes_of(forms, form_of, np.append(0, lengths.cumsum()))
     return Values(shapes, shape_of, bounds[:-1], numbers, refused | malformed)
+
+
+def values_of_few(lines: Sequence[str], cluster: Precision) -> Values | None:
+    """Like `offsets_in` and `values_of`, value by value. That is faster for a few of them.
+
+    None unless each line is a list of `name=value` with distinct names, all of whose values can be written.
+    """
+    shapes: dict[tuple[Field, ...], int] = {}
+    shape_of: list[int] = []
+    starts: list[int] = []
+    numbers: list[int] = []
+    strings = count()
+    for line in lines:
+        fields: dict[bytes, Field] = {}
+        starts.append(len(numbers))
+        for pair in line.encode(errors="surrogateescape").split(b","):
+            name, _, text = pair.partition(b"=")
+            try:
+                letter, number = (_STRING, next(strings)) if text == b'"' else _value_of(text, cluster)
+            except (LineRefused, _OutOfRange):
+                return None
+            if letter == _NO_VALUE or not name or name in fields:
+                return None
+            form = b"%b=%c" % (name, letter)
+            fields[name] = _FIELDS.get(form) or _field_of(form)
+            numbers.append(number)
+        shape_of.append(shapes.setdefault(tuple(fields.values()), len(shapes)))
+    return Values(Shapes.of(list(shapes)), np.array(shape_of), np.array(starts), np.array(numbers, np.int64), {})
 
 
 def add_reason(refused: dict[int, str], line: int, field: str, reason: str) -> None:

@@ -1,7 +1,8 @@
 """Writes line protocol to a cluster, and says which lines and fields can never be written."""
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -11,10 +12,12 @@ from iotdb_cluster.apps.line_protocol.parser import Batch, parse
 from iotdb_cluster.apps.line_protocol.paths import DevicePaths
 from iotdb_cluster.apps.line_protocol.recordings import Recordings
 from iotdb_cluster.apps.line_protocol.values import add_reason
+from iotdb_cluster.client.calls.row_calls import TagKeysChanged
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import PathIllegal, RequestError, RowsRefused, StatusCode
+from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.types.paths import name_of
 
 _OF_WHOLE_LINES = (StatusCode.NO_PERMISSION_ERROR, StatusCode.OUT_OF_TTL_ERROR, StatusCode.STORAGE_GROUP_ERROR)
@@ -31,16 +34,50 @@ class RefusedValue(NamedTuple):
     error: RequestError
 
 
+class _Sent(NamedTuple):
+    """The first attempt to write a batch."""
+
+    rows: MixedRows
+    """Those that have a device."""
+    places: Positions
+    """Their positions in the batch."""
+    errors: dict[int, RequestError]
+    """Why the other rows of the batch have no device."""
+    refused: dict[int, RequestError]
+    """By position in `rows`."""
+
+
 @dataclass(slots=True)
 class Outcome:
     line_count: int = 0
     points: int = 0
     refused: dict[int, str] = field(default_factory=dict)
     """Why a line, or a field of it, can never be written, by line number."""
-    code: StatusCode = RequestError.code
-    """For the metrics: the status of one of these refusals."""
+    codes: dict[int, StatusCode] = field(default_factory=dict)
+    """The status of each line that the cluster has refused, wholly or in part."""
+    failures: dict[int, RequestError] | None = None
+    """A caller with lines of several senders passes a dict. Errors that may pass are then noted by line, not raised."""
     refused_values: list[RefusedValue] | None = None
     """A caller that has other places for single values passes a list. They are then listed here, not in `refused`."""
+
+    @property
+    def code(self) -> StatusCode:
+        """For the metrics: the status of one of the refusals."""
+        return next(reversed(self.codes.values()), RequestError.code)
+
+    def note_failures(self, errors: Mapping[int, RequestError]) -> None:
+        """Note errors that may pass, by line number. Raises the first one unless the caller collects them."""
+        if self.failures is not None:
+            self.failures.update(errors)
+        elif errors:
+            raise next(iter(errors.values()))
+
+
+def check_permitted(row_errors: Sequence[RequestError], row_count: int) -> None:
+    """Raise the first error if the user may write none of the rows of a request."""
+    denied = [error for error in row_errors if error.code == StatusCode.NO_PERMISSION_ERROR]
+    if denied and len(denied) == row_count:
+        raise denied[0]
 
 
 class LineWriter:
@@ -72,35 +109,31 @@ class LineWriter:
         """
         path = self.paths.database_path(session, database, policy)
         outcome = Outcome()
-        denied: list[RequestError] = []
+        row_errors: list[RequestError] = []
         row_count = 0
         now_ns = time.time_ns()
         for batch in parse(data, precision, now_ns, session.precision, recent_ns=now_ns, recordings=recordings):
             outcome.line_count += batch.line_count
             outcome.refused |= batch.refused
             row_count += len(batch.rows)
-            errors = self.write_batch(session, path, batch, outcome)
-            denied += [error for error in errors.values() if error.code == StatusCode.NO_PERMISSION_ERROR]
-        if denied and len(denied) == row_count:
-            raise denied[0]
+            row_errors += self.write_batch(session, path, batch, outcome).values()
+        check_permitted(row_errors, row_count)
         return outcome
 
     def write_batch(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> dict[int, RequestError]:
         """Write rows to the database at `path`, and add them to `outcome`. Returns the errors of whole rows."""
-        heads = batch.rows.devices
-        devices, of_heads = self.paths.devices(session, path, heads)
-        for error in of_heads.values():
-            if not isinstance(error, PathIllegal) and self._may_pass(error):
-                raise error
-        rows, places = replace(batch.rows, devices=devices), np.arange(len(heads))
-        errors = {row: of_heads[head] for row, head in enumerate(heads) if head in of_heads} if of_heads else {}
-        if errors:
-            places = np.delete(places, list(errors))
-            rows = rows.take(places)
-        refused = self._refused(session, rows)
+        rows, places, errors, refused = self._send(session, path, batch, outcome)
+        if not errors and not refused:
+            outcome.points += int(rows.shapes.widths[rows.shape_of].sum())
+            return {}
+        failed = {row: error for row, error in refused.items() if self._may_pass(error)}
+        outcome.note_failures({batch.line_numbers[places[row]]: error for row, error in failed.items()})
         # The cluster refuses a whole row for one value. So the values are sent again, one in a row. That includes the
         # other rows of these devices, or an earlier line would overwrite a later one.
-        doubtful = {rows.devices[row] for row, error in refused.items() if error.code not in _OF_WHOLE_LINES}
+        doubtful_rows = [
+            row for row, error in refused.items() if error.code not in _OF_WHOLE_LINES and row not in failed
+        ]
+        doubtful = {rows.devices[row] for row in doubtful_rows}
         is_done = np.ones(len(rows), np.bool_)
         if doubtful:
             is_done[:] = [device not in doubtful for device in rows.devices]
@@ -113,14 +146,40 @@ class LineWriter:
             self._write_values(session, path, values, places[~is_done][origins].tolist(), batch, outcome)
         for row, error in errors.items():
             outcome.refused[batch.line_numbers[row]] = error.message
-            outcome.code = error.code
+            outcome.codes[batch.line_numbers[row]] = error.code
         return errors
+
+    def _send(self, session: Session, path: str, batch: Batch, outcome: Outcome) -> _Sent:
+        """Find the devices of the rows, and send those that have one."""
+        heads = batch.rows.devices
+        places = np.arange(len(heads))
+        if cached := self.paths.cached_devices(path, heads):
+            rows = replace(batch.rows, devices=cached.devices)
+            with suppress(TagKeysChanged):
+                return _Sent(rows, places, {}, _refused(session, rows, cached.tag_keys_version))
+        devices, of_heads = self.paths.devices(session, path, heads)
+        rows = replace(batch.rows, devices=devices)
+        errors = {row: of_heads[head] for row, head in enumerate(heads) if head in of_heads} if of_heads else {}
+        if errors:
+            may_pass = [
+                row for row, error in errors.items() if not isinstance(error, PathIllegal) and self._may_pass(error)
+            ]
+            outcome.note_failures({batch.line_numbers[row]: errors[row] for row in may_pass})
+            places = np.delete(places, list(errors))
+            rows = rows.take(places)
+        refused: dict[int, RequestError] = {}
+        for turn in self.paths.turns_of(rows.devices):
+            own = _refused(session, rows if len(turn) == len(rows) else rows.take(turn))
+            refused |= {int(turn[row]): error for row, error in own.items()}
+        return _Sent(rows, places, errors, dict(sorted(refused.items())))
 
     def _write_values(
         self, session: Session, path: str, values: MixedRows, origins: Sequence[int], batch: Batch, outcome: Outcome
     ) -> None:
         """Write rows of one value each. `origins` are their rows in the batch."""
-        refused = self._refused(session, values)
+        refused = _refused(session, values)
+        failed = {batch.line_numbers[origins[row]]: error for row, error in refused.items() if self._may_pass(error)}
+        outcome.note_failures(failed)
         outcome.points += len(values) - len(refused)
         moved: dict[int, str] = {}
         for row, error in refused.items():
@@ -133,17 +192,16 @@ class LineWriter:
             else:
                 (only,) = filter(None, values.shapes[values.shape_of[row]])
                 add_reason(outcome.refused, batch.line_numbers[origins[row]], name_of(only.name), error.message)
-                outcome.code = error.code
+                outcome.codes[batch.line_numbers[origins[row]]] = error.code
         if moved:
             values = replace(values.take(np.array(list(moved))), devices=list(moved.values()))
             self._write_values(session, path, values, [origins[row] for row in moved], batch, outcome)
 
-    def _refused(self, session: Session, rows: MixedRows) -> dict[int, RequestError]:
-        """Write rows, and return the errors of the refused ones in their order. Raises an error that may pass."""
-        try:
-            session.insert_columns(rows)
-        except RowsRefused as refusal:
-            for error in filter(self._may_pass, refusal.errors.values()):
-                raise error from refusal
-            return refusal.errors
-        return {}
+
+def _refused(session: Session, rows: MixedRows, tag_keys_version: int | None = None) -> dict[int, RequestError]:
+    """Write rows, and return the errors of the refused ones in their order."""
+    try:
+        session.insert_columns(rows, tag_keys_version=tag_keys_version)
+    except RowsRefused as refusal:
+        return refusal.errors
+    return {}

@@ -13,7 +13,7 @@ import pyarrow as pa
 from iotdb_cluster.apps.import_export.importer.cells import values as kind
 from iotdb_cluster.apps.import_export.importer.series_types import type_for
 from iotdb_cluster.apps.mqtt.message import BadMessage
-from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows, Shape
+from iotdb_cluster.client.tables.mixed_rows import Field, MixedRows
 from iotdb_cluster.client.tables.row_builder import PackedRow, RowBuilder, struct_format
 from iotdb_cluster.types.paths import check_measurement, name_of, node_of
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
@@ -154,7 +154,8 @@ class RowCollector(RowBuilder):
         self._numeric_shapes: dict[tuple[str, ...], int] = {}
         self._mixed_shapes: dict[tuple[tuple[str, ...], tuple[DataType, ...]], tuple[int, str]] = {}
         """The number and the format for `struct`, by names and types."""
-        self._shape_numbers: dict[Shape, int] = {}
+        self._fields: dict[tuple[str, DataType], Field] = {}
+        """Devices that report only changes have few fields, but nearly as many lists of them as messages."""
 
     def row_of(self, record: Mapping[str, Any]) -> PackedRow:
         """Convert at least one value, by name, without adding the row. Raises `BadMessage` or `PathIllegal`."""
@@ -185,9 +186,10 @@ class RowCollector(RowBuilder):
     def _number_of(self, fields: list[tuple[str, DataType]]) -> int:
         if len(fields) > FIELDS_MAX_COUNT:
             raise BadMessage(f"an object has {len(fields):,} values, but at most {FIELDS_MAX_COUNT:,} are allowed")
-        shape = tuple(Field(node_of(key), data_type) for key, data_type in fields)
-        if shape not in self._shape_numbers:
-            for each in shape:
-                check_measurement(each.name)
-            self._shape_numbers[shape] = self.add_shape(shape)
-        return self._shape_numbers[shape]
+        return self.add_shape(tuple([self._fields.get(each) or self._new_field(*each) for each in fields]))
+
+    def _new_field(self, key: str, data_type: DataType) -> Field:
+        field = Field(node_of(key), data_type)
+        check_measurement(field.name)
+        self._fields[key, data_type] = field
+        return field

@@ -22,6 +22,10 @@ Refused = dict[int, RequestError]
 """The rows that were not written, by number, with the reason."""
 
 
+class TagKeysChanged(RequestError):
+    """A node has not confirmed the version of the tag keys from which the caller has made its devices."""
+
+
 class TextRow(NamedTuple):
     device: str
     time: int
@@ -68,12 +72,18 @@ class RowCalls:
             refused.update(dict.fromkeys(unsent, error))
         return refused
 
-    def insert_blocks(self, parts: Sequence[TableBlock]) -> Refused:
+    def insert_blocks(self, parts: Sequence[TableBlock], tag_keys_version: int | None = None) -> Refused:
         """Write blocks in their order. Raises an error only if no node has given a result for single rows."""
         shares = by_leader(self._logins, [NumberedBlock(part.block, part.rows) for part in parts])
-        calls = {failover: _BlockCall(share, repeatable=self._repeatable) for failover, share in shares.items()}
+        calls = {
+            failover: _BlockCall(share, tag_keys_version, repeatable=self._repeatable)
+            for failover, share in shares.items()
+        }
         outcomes = run_in_parallel({at: call.attempt for at, call in calls.items()}, repeatable=self._repeatable)
         failed = {call: error for call, error in zip(calls.values(), outcomes, strict=True) if error is not None}
+        for error in failed.values():
+            if isinstance(error, TagKeysChanged):
+                raise error
         if len(failed) == len(calls) and all(call.refused is None for call in failed):
             # The error must not say that nothing was written if one call may have had an effect.
             raise max(failed.values(), key=lambda error: isinstance(error, OutcomeUnknown))
@@ -86,8 +96,9 @@ class RowCalls:
 class _BlockCall:
     """The blocks for one node, through all attempts."""
 
-    def __init__(self, blocks: Sequence[NumberedBlock], *, repeatable: bool) -> None:
+    def __init__(self, blocks: Sequence[NumberedBlock], tag_keys_version: int | None, *, repeatable: bool) -> None:
         self._encode(blocks)
+        self._tag_keys_version = tag_keys_version
         self._repeatable = repeatable
         self.refused: Refused | None = None
         """By the last response that had a result for single rows."""
@@ -103,13 +114,19 @@ class _BlockCall:
         A repeatable call is also sent again if only some of its groups have failed. It goes whole, because the rows of
         a device must keep their order.
         """
+        if self._tag_keys_version is not None and not supports(login.node_format, Feature.CHECKED_TAG_KEYS):
+            raise TagKeysChanged("this node cannot check the version of the tag keys")
         if not supports(login.node_format, Feature.SPARSE_BLOCKS) and any(
             each.block.is_sparse for each in self._blocks
         ):
             tables = [(table, each.rows[rows]) for each in self._blocks for table, rows in as_tables(each.block)]
             self._encode([NumberedBlock(*each) for each in tables])
-        request = structs.InsertBlocksRequest(sessionId=login.session_id, blocks=self._plans)
+        request = structs.InsertBlocksRequest(
+            sessionId=login.session_id, blocks=self._plans, tagKeysVersion=self._tag_keys_version
+        )
         answer = login.client.call("insertBlocks", (request,), timeout_ms)
+        if answer.hasOtherTagKeys:
+            raise TagKeysChanged("the tag keys have changed")
         if not answer.refused:
             check(answer.status)
         refused: Refused = {}

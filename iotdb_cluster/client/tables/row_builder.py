@@ -51,9 +51,10 @@ class RowBuilder:
         self._rows.append(row)
 
     def rows_at(self, times: Times) -> MixedRows:
-        """All rows, with one time for each."""
+        """All rows, with one time for each. If a shape has a name twice, the last value counts."""
         shape_of = np.array([row.shape_number for row in self._rows], np.intp)
         shapes = Shapes.of(self.shapes)
+        shapes = shapes.with_last_of_each([field.name for field in shapes.fields])
         widths = shapes.lengths[shape_of]
         numbers = np.frombuffer(b"".join([row.packed for row in self._rows]), np.int64)
         return MixedRows(self._devices, times, shapes, shape_of, np.cumsum(widths) - widths, numbers, self._texts)

@@ -166,10 +166,12 @@ class IdentifierRange(_Struct):
 class InsertBlocksAnswer(_Struct):
     status: TSStatus
     refused: Sequence[RefusedRows]
+    hasOtherTagKeys: bool | None = ...
 
 class InsertBlocksRequest(_Struct):
     sessionId: int
     blocks: Sequence[bytes]
+    tagKeysVersion: int | None = ...
 
 class Introduction(_Struct):
     cluster_id: bytes | None = ...

@@ -119,8 +119,11 @@ def results(body, precision, cluster):
 
 
 def assert_both_agree(body, precision="ns", cluster=Precision.NS):
-    with patch.object(parser, "regular_lines", lambda text: None):
-        expected = results(body, precision, cluster)
+    """Lines are split one by one or by arrays, and so are their values. Small bodies usually need no arrays."""
+    with patch.object(parser, "FEW_VALUES", 0):
+        with patch.object(parser, "regular_lines", lambda text: None):
+            expected = results(body, precision, cluster)
+        assert expected == results(body, precision, cluster), body
     assert expected == results(body, precision, cluster), body
 
 
@@ -159,4 +162,4 @@ def test_more_regular_lines_need_no_more_calls(precision):
         assert [count] == [len(batch.rows) for batch in parse(body, precision, NOW_NS)]
         return calls_in(lambda: list(parse(body, precision, NOW_NS)))
 
-    assert calls_for(10) == calls_for(500)
+    assert calls_for(100) == calls_for(500)

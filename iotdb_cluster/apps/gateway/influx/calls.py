@@ -5,16 +5,24 @@ lines that can never be written, and 503 for errors that may pass.
 """
 
 import re
+from collections.abc import Hashable, Sequence
+from contextlib import suppress
+from enum import Enum, auto
+from functools import partial
 from http import HTTPStatus
+from typing import NamedTuple
 
 from starlette.responses import JSONResponse, Response
 
 from iotdb_cluster.apps.gateway.influx.influxql import InfluxQL
-from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused
+from iotdb_cluster.apps.gateway.requests import Call, ErrorResponse, HttpRefused, JoinableHandler
+from iotdb_cluster.apps.gateway.sessions import PooledSession
+from iotdb_cluster.apps.line_protocol.joined_bodies import Body, is_joinable, write_joined
 from iotdb_cluster.apps.line_protocol.parser import PRECISIONS
-from iotdb_cluster.apps.line_protocol.writer import LineWriter
+from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
+from iotdb_cluster.types.refused_writes import is_listed
 
 VERSION_HEADERS = {"X-Influxdb-Version": "1.8.10", "X-Influxdb-Build": "OSS"}
 """Clients choose their calls by this version."""
@@ -81,47 +89,105 @@ def refuse_flux(call: Call) -> Response:
     )
 
 
+class _Target(NamedTuple):
+    database: str
+    policy: str
+    precision: str
+
+
+class WriteApi(Enum):
+    """The routes for writes."""
+
+    V1 = auto()
+    """POST `/write?db=D&rp=POLICY&precision=ns`."""
+    V2 = auto()
+    """POST `/api/v2/write?bucket=B&precision=ns`. A bucket is `D` or `D/POLICY`, as in InfluxDB 1.8."""
+    V3 = auto()
+    """POST `/api/v3/write_lp?db=D&precision=auto`. `no_sync` and `accept_partial` change nothing."""
+
+    def target_of(self, call: Call) -> _Target:
+        """Raises `HttpRefused` for an unknown precision."""
+        if self is WriteApi.V1:
+            database, policy = call.parameter("db"), call.parameter("rp")
+        else:
+            database, _, policy = call.parameter("bucket" if self is WriteApi.V2 else "db").partition("/")
+        precision = call.parameter("precision") or ("auto" if self is WriteApi.V3 else "ns")
+        if precision not in PRECISIONS:
+            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"precision is one of {', '.join(PRECISIONS)}, not {precision!r}")
+        return _Target(database or NO_DATABASE, policy, precision)
+
+
+def _key_of(api: WriteApi, call: Call) -> Hashable | None:
+    if "content-encoding" in call.request.headers or not is_joinable(call.received):
+        return None
+    return api, api.target_of(call)
+
+
+def _first_refusals(outcome: Outcome) -> dict[int, str]:
+    return {number: outcome.refused[number] for number in sorted(outcome.refused)[:SHOWN_LINES]}
+
+
+def _report(session: PooledSession, outcome: Outcome) -> None:
+    """Add a request with refused lines to SHOW REFUSED WRITES."""
+    if outcome.refused:
+        causes = [f"line {number}: {reason}" for number, reason in _first_refusals(outcome).items()]
+        session.report_refusal(causes, outcome.code)
+
+
+def _response_to(outcome: Outcome, api: WriteApi) -> Response:
+    count = len(outcome.refused)
+    if not count:
+        return Response(status_code=HTTPStatus.NO_CONTENT, headers=VERSION_HEADERS)
+    # Collectors look for the words `partial write` and `dropped=`.
+    first = _first_refusals(outcome).items()
+    shown = "; ".join(f"line {number}: {reason}" for number, reason in first)
+    more = f"; and {count - SHOWN_LINES} more" if count > SHOWN_LINES else ""
+    error = HttpRefused(HTTPStatus.BAD_REQUEST, f"partial write: {shown}{more} dropped={count}")
+    lines = [{"line_number": number, "error_message": reason} for number, reason in first]
+    return answer_error(error, lines if api is WriteApi.V3 else None)
+
+
+def _joined_response(call: Call, result: Outcome | RequestError, api: WriteApi) -> Response:
+    """A refusal is reported in a session of its own request, because the report names the address of the client."""
+    if isinstance(result, Outcome):
+        if result.refused:
+            with suppress(RequestError), call.session_for_rows() as session:
+                _report(session, result)
+        return _response_to(result, api)
+    if is_listed(result):
+        with suppress(RequestError), call.session_for_rows() as session:
+            session.report_refusal([result.message], result.code)
+    return answer_error(result)
+
+
 class Collectors:
     """Writes by line protocol, and the InfluxQL statements that clients send before their first write."""
 
     def __init__(self) -> None:
         self._writer = LineWriter()
 
-    def write_v1(self, call: Call) -> Response:
-        """POST `/write?db=D&rp=POLICY&precision=ns`."""
-        return self._write(call, call.parameter("db"), call.parameter("rp"))
+    def writes(self, api: WriteApi) -> JoinableHandler:
+        """The handler of a route for writes."""
+        return JoinableHandler(partial(self._write, api), partial(_key_of, api), partial(self._write_joined, api))
 
-    def write_v2(self, call: Call) -> Response:
-        """POST `/api/v2/write?bucket=B&precision=ns`. A bucket is `D` or `D/POLICY`, as in InfluxDB 1.8."""
-        return self._write(call, *call.parameter("bucket").partition("/")[::2])
-
-    def write_v3(self, call: Call) -> Response:
-        """POST `/api/v3/write_lp?db=D&precision=auto`. `no_sync` and `accept_partial` change nothing."""
-        return self._write(call, *call.parameter("db").partition("/")[::2], default_precision="auto", lists_lines=True)
-
-    def _write(
-        self, call: Call, database: str, policy: str, *, default_precision: str = "ns", lists_lines: bool = False
-    ) -> Response:
-        precision = call.parameter("precision") or default_precision
-        if precision not in PRECISIONS:
-            raise HttpRefused(HTTPStatus.BAD_REQUEST, f"precision is one of {', '.join(PRECISIONS)}, not {precision!r}")
+    def _write(self, api: WriteApi, call: Call) -> Response:
+        database, policy, precision = api.target_of(call)
         with call.session_for_rows() as session:
             if call.body.count(b"\n") > LINES_MAX_COUNT:
                 text = f"a request has at most {LINES_MAX_COUNT} lines: send smaller batches"
                 raise HttpRefused(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, text)
-            outcome = self._writer.write(session, database or NO_DATABASE, call.body, precision, policy)
-            refused = outcome.refused
-            first = sorted(refused)[:SHOWN_LINES]
-            if refused:
-                session.report_refusal([f"line {number}: {refused[number]}" for number in first], outcome.code)
-        if not refused:
-            return Response(status_code=HTTPStatus.NO_CONTENT, headers=VERSION_HEADERS)
-        # Collectors look for the words `partial write` and `dropped=`.
-        shown = "; ".join(f"line {number}: {refused[number]}" for number in first)
-        more = f"; and {len(refused) - SHOWN_LINES} more" if len(refused) > SHOWN_LINES else ""
-        error = HttpRefused(HTTPStatus.BAD_REQUEST, f"partial write: {shown}{more} dropped={len(refused)}")
-        lines = [{"line_number": number, "error_message": refused[number]} for number in first]
-        return answer_error(error, lines if lists_lines else None)
+            outcome = self._writer.write(session, database, call.body, precision, policy)
+            _report(session, outcome)
+        return _response_to(outcome, api)
+
+    def _write_joined(self, api: WriteApi, calls: Sequence[Call]) -> list[Response | None]:
+        """Write requests with the same `_key_of`."""
+        database, policy, precision = api.target_of(calls[0])
+        bodies = [Body(call.received, call.arrival_ns) for call in calls]
+        with calls[0].session_for_rows() as session:
+            results = write_joined(self._writer, session, database, bodies, precision, policy)
+        pairs = zip(calls, results, strict=True)
+        return [None if result is None else _joined_response(call, result, api) for call, result in pairs]
 
     def query(self, call: Call) -> Response:
         """GET or POST `/query`: the statements in `q`, of the URL or of a form."""

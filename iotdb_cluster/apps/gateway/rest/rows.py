@@ -18,6 +18,15 @@ from iotdb_cluster.types.schema import DataType, LogicalType, properties_of
 _KINDS: dict[str, DataType | LogicalType] = {**DataType.__members__, **LogicalType.__members__}
 
 
+class _Column(NamedTuple):
+    """What follows from one measurement and its type. Rows that differ still share these."""
+
+    field: Field
+    convert: Callable[[Any], float]
+    code: str
+    """For `struct`."""
+
+
 class _Form(NamedTuple):
     """What follows from the measurements and types of a row."""
 
@@ -33,6 +42,7 @@ class JsonRows:
         self._precision = precision
         self._is_aligned = is_aligned
         self._forms: dict[tuple[Sequence[str], Sequence[str]], _Form] = {}
+        self._columns: dict[tuple[str, str], _Column] = {}
         self._builder = RowBuilder()
         self._times: list[int] = []
 
@@ -41,7 +51,7 @@ class JsonRows:
 
     def add(self, device: str, time: int, names: Sequence[str], kinds: Sequence[str], values: Sequence[Any]) -> None:
         """Add a row, unless all its values are null. Raises `RequestError`, and adds nothing then."""
-        if None in values:
+        if None in values or not values:
             cells = [cell for cell in zip(names, kinds, values, strict=True) if cell[2] is not None]
             if not cells:
                 return
@@ -64,16 +74,18 @@ class JsonRows:
         return self._builder.rows_at(np.array(self._times, np.int64))
 
     def _form(self, names: Sequence[str], kinds: Sequence[str]) -> _Form:
-        found = list(map(kind_of, names, kinds))
-        types = [kind.stored_as if isinstance(kind, LogicalType) else kind for kind in found]
-        stored = list(map(stored_node, names))
-        last = {name: at for at, name in enumerate(stored)}
-        shape = tuple(
-            Field(name, types[at], properties_of(found[at], aligned=self._is_aligned)) if last[name] == at else None
-            for at, name in enumerate(stored)
+        columns = [self._columns.get(pair) or self._new_column(*pair) for pair in zip(names, kinds, strict=True)]
+        fields, converters, codes = zip(*columns, strict=True)
+        return _Form(self._builder.add_shape(fields), converters, struct.Struct("".join(codes)).pack)
+
+    def _new_column(self, name: str, kind: str) -> _Column:
+        found = kind_of(name, kind)
+        data_type = found.stored_as if isinstance(found, LogicalType) else found
+        field = Field(stored_node(name), data_type, properties_of(found, aligned=self._is_aligned))
+        column = self._columns[name, kind] = _Column(
+            field, _CONVERTERS.get(found, self._text), struct_format([data_type])
         )
-        converters = [_CONVERTERS.get(kind, self._text) for kind in found]
-        return _Form(self._builder.add_shape(shape), converters, struct.Struct(struct_format(types)).pack)
+        return column
 
     def _text(self, value: Any) -> int:
         """Numbers and booleans become their JSON. A BLOB gets the UTF-8 of the string, as in IoTDB."""

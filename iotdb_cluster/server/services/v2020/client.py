@@ -247,6 +247,9 @@ class ClientService(ClientCalls[structs.TSStatus]):
 
     async def insert_blocks(self, request: structs.InsertBlocksRequest, session: Session) -> structs.InsertBlocksAnswer:
         """Extension: rows of many devices, as our client sends them."""
+        if request.tagKeysVersion not in (None, self._node.cluster.ready_state().tag_keys.version):
+            unwritten = status_of(RequestError("the tag keys have changed, so no row was written"))
+            return structs.InsertBlocksAnswer(status=unwritten, refused=[], hasOtherTagKeys=True)
         blocks: list[PlacedBlock] = []
         count = 0
         for data in request.blocks:

@@ -1,0 +1,51 @@
+"""Joins concurrent requests, so that they share a thread, a parse and a call to the node."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from typing import Generic, TypeVar
+
+R = TypeVar("R")
+T = TypeVar("T")
+
+HOLD_MAX_S = 0.25
+"""A batch waits at most so long for the one before it. That one may be waiting for a group without a leader."""
+BATCH_MAX_COUNT = 256
+
+RunBatch = Callable[[Sequence[R]], Awaitable[Sequence[T]]]
+"""Returns a result for each request."""
+
+
+class _Batch(Generic[R, T]):
+    """Requests that run together. It takes more of them until the batch before it has ended."""
+
+    def __init__(self, run: RunBatch[R, T], before: "asyncio.Task[Sequence[T]] | None") -> None:
+        self.requests: list[R] = []
+        self.has_begun = False
+        self.results = asyncio.create_task(self._run(run, before))
+
+    async def _run(self, run: RunBatch[R, T], before: "asyncio.Task[Sequence[T]] | None") -> Sequence[T]:
+        if before is not None:
+            await asyncio.wait([before], timeout=HOLD_MAX_S)
+        self.has_begun = True
+        return await run(self.requests)
+
+
+class Joiner(Generic[R, T]):
+    """A request waits only while an earlier one with its key runs. Only the thread of the event loop may use it."""
+
+    def __init__(self) -> None:
+        self._newest: dict[Hashable, _Batch[R, T]] = {}
+
+    async def result(self, key: Hashable, request: R, run: RunBatch[R, T]) -> T:
+        """The result of one request. An error of `run` is raised for all requests of its batch."""
+        batch = self._newest.get(key)
+        if batch is None or batch.has_begun or len(batch.requests) >= BATCH_MAX_COUNT:
+            batch = self._newest[key] = _Batch(run, None if batch is None else batch.results)
+        position = len(batch.requests)
+        batch.requests.append(request)
+        try:
+            # The other requests still need the batch if this one is cancelled.
+            return (await asyncio.shield(batch.results))[position]
+        finally:
+            if self._newest.get(key) is batch:
+                del self._newest[key]

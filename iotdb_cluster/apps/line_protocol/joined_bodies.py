@@ -1,0 +1,114 @@
+"""Writes the bodies of several small requests as one batch. Each gets the outcome that it would have had alone."""
+
+import re
+from bisect import bisect_right
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import accumulate
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.apps.line_protocol.parser import PRECISIONS, Batch, parse
+from iotdb_cluster.apps.line_protocol.recordings import Recordings
+from iotdb_cluster.apps.line_protocol.values import INT64
+from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome, check_permitted
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.precision import Precision
+
+BODY_MAX_BYTES = 4_096
+"""A larger body has so many values that the fixed costs of its request no longer matter."""
+
+_NO_TIME_NS = INT64.start
+_OPEN_STRING = re.compile(rb'="(?:[^"\\\n]|\\[^\n])*+(?!")')
+
+
+class Body(NamedTuple):
+    data: bytes
+    arrival_ns: int
+    """The time of its lines that have none. With a common time, two requests of a sensor would overwrite each other."""
+
+
+def is_joinable(data: bytes) -> bool:
+    """True if a body is small, and means the same between others.
+
+    A string that does not end in its line could take in the next body. A negative time could be `_NO_TIME_NS`.
+    """
+    return len(data) <= BODY_MAX_BYTES and b" -" not in data and _OPEN_STRING.search(data) is None
+
+
+def write_joined(
+    writer: LineWriter, session: Session, database: str, bodies: Sequence[Body], precision: str, policy: str
+) -> list[Outcome | RequestError | None]:
+    """For each joinable body, what `LineWriter.write` would return or raise. Outcomes have only the refusals.
+
+    None means that nothing of the body was written, and that the caller must write it alone. That is so if the parser
+    refuses one of its lines, because that may depend on the rest of the body.
+    """
+    results: list[Outcome | RequestError | None] = [None] * len(bodies)
+    chosen = list(range(len(bodies)))
+    joined = _Joined(bodies, precision, session.precision)
+    if joined.doubtful:
+        chosen = [position for position in chosen if position not in joined.doubtful]
+        if not chosen:
+            return results
+        joined = _Joined([bodies[position] for position in chosen], precision, session.precision)
+    outcome = Outcome(failures={})
+    try:
+        path = writer.paths.database_path(session, database, policy)
+        row_errors = [writer.write_batch(session, path, batch, outcome) for batch in joined.batches]
+    except RequestError as error:
+        own_results: list[Outcome | RequestError] = [error] * len(chosen)
+    else:
+        own_results = joined.divided(outcome, row_errors)
+    for position, result in zip(chosen, own_results, strict=True):
+        results[position] = result
+    return results
+
+
+class _Joined:
+    """Some bodies, parsed as one."""
+
+    def __init__(self, bodies: Sequence[Body], precision: str, cluster: Precision) -> None:
+        texts = [body.data if body.data.endswith(b"\n") else body.data + b"\n" for body in bodies]
+        self._first_lines = list(accumulate([text.count(b"\n") for text in texts], initial=1))[:-1]
+        now_ns = bodies[-1].arrival_ns
+        # The times of one request must not excuse those of another.
+        no_recordings = Recordings(tuple, PRECISIONS[precision], now_ns)
+        batches = parse(b"".join(texts), precision, _NO_TIME_NS, cluster, recent_ns=now_ns, recordings=no_recordings)
+        self.batches = [self._with_arrivals(batch, bodies, cluster) for batch in batches]
+        self.doubtful = {self._body_of(line) for batch in self.batches for line in batch.refused}
+        """The positions of the bodies with a line that the parser has refused."""
+
+    def _body_of(self, line: int) -> int:
+        return bisect_right(self._first_lines, line) - 1
+
+    def _with_arrivals(self, batch: Batch, bodies: Sequence[Body], cluster: Precision) -> Batch:
+        times = batch.rows.times.copy()
+        for row in np.flatnonzero(times == cluster.from_ns(_NO_TIME_NS)).tolist():
+            times[row] = cluster.from_ns(bodies[self._body_of(batch.line_numbers[row])].arrival_ns)
+        return replace(batch, rows=replace(batch.rows, times=times))
+
+    def divided(self, outcome: Outcome, row_errors: Sequence[dict[int, RequestError]]) -> list[Outcome | RequestError]:
+        """The result of each body. `row_errors` has the errors of whole rows for each batch."""
+        outcomes = [Outcome() for _ in self._first_lines]
+        for line, reason in outcome.refused.items():
+            body = self._body_of(line)
+            own_line = line - self._first_lines[body] + 1
+            outcomes[body].refused[own_line] = reason
+            outcomes[body].codes[own_line] = outcome.codes[line]
+        results: list[Outcome | RequestError] = list(outcomes)
+        if any(row_errors):
+            errors_of: list[list[RequestError | None]] = [[] for _ in outcomes]
+            for batch, errors in zip(self.batches, row_errors, strict=True):
+                for row, line in enumerate(batch.line_numbers):
+                    errors_of[self._body_of(line)].append(errors.get(row))
+            for body, own in enumerate(errors_of):
+                try:
+                    check_permitted(list(filter(None, own)), len(own))
+                except RequestError as error:
+                    results[body] = error
+        for line, failure in (outcome.failures or {}).items():
+            results[self._body_of(line)] = failure
+        return results
