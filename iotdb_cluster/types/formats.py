@@ -117,6 +117,8 @@ class Feature(Enum):
     SPARSE_BLOCKS = FORMAT_8, "blocks that list only their values"
     CHECKED_TAG_KEYS = FORMAT_8, "writes that name the version of the tag keys"
 
+    RECORDED_ZONES = FORMAT_8, "continuous queries that record the rules of their time zone"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -41,6 +41,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     LossesCleared,
     PointsChanged,
     RulesAdded,
+    ZoneRulesAdopted,
 )
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted, PipeOpened, PipeStep, feature_of_step
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
@@ -390,6 +391,9 @@ class MetaState:
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ExpiryAllowed():
                 return self._after_expiry(change)
+            case ZoneRulesAdopted():
+                self.require(Feature.RECORDED_ZONES)
+                return replace(self, continuous_queries=self.continuous_queries.after(change))
 
     def _after_expiry(self, change: ExpiryAllowed) -> "MetaState":
         self.require(Feature.EXPIRY_PAUSES if change.has_pause else Feature.WAITING_EXPIRY)

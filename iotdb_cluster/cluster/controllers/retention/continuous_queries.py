@@ -16,6 +16,7 @@ from iotdb_cluster.cluster.controllers.guarded_time import without_jumps_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of, has_ttl
 from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows, statement_of
+from iotdb_cluster.cluster.controllers.retention.query_zones import adoption_of_rules, has_older_rules
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
@@ -147,6 +148,12 @@ class ContinuousQueryController:
 
     async def _advance(self, query: ContinuousQuery) -> bool:
         """Compute the oldest windows of the backlog, or take the waiting changes. True after progress."""
+        state = self._cluster.state
+        if supports(state.format, Feature.RECORDED_ZONES) and has_older_rules(query):
+            now = state.precision.from_ns(await self._agreed_clock.refresh())
+            adoption = continuous_query_plan(adoption_of_rules(query, state.precision, now))
+            await self._group_client.one(META_GROUP, adoption, self._context.write_deadline())
+            return True
         try:
             step = await self._compute_oldest(query)
         except Fault:

@@ -1,5 +1,6 @@
 """Which windows of a continuous query are still to be computed, also because the queries before it are not done."""
 
+from datetime import tzinfo
 from functools import lru_cache
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
@@ -8,21 +9,33 @@ from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.clock_changes import RecordedRules
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import zone_of
+from iotdb_cluster.types.recorded_zones import RecordedZone
+from iotdb_cluster.types.time_zones import has_rules, zone_of
+from iotdb_cluster.zone_rules import zone_of_format_7
 
 _FAR_BEHIND_S = 86_400
 
 
 def statement_of(query: ContinuousQuery, precision: Precision) -> CreateContinuousQuery:
-    return _parsed(query.statement, query.time_zone, query.created, precision)
+    return _parsed(query.statement, query.time_zone, query.rules, query.created, precision)
 
 
 @lru_cache(1_024)
-def _parsed(text: str, time_zone: str, created: int, precision: Precision) -> CreateContinuousQuery:
-    statement = parse(text, CURRENT, zone=zone_of(time_zone), now=created, precision=precision)
+def _parsed(
+    text: str, time_zone: str, rules: RecordedRules | None, created: int, precision: Precision
+) -> CreateContinuousQuery:
+    statement = parse(text, CURRENT, zone=_zone_of(time_zone, rules), now=created, precision=precision)
     assert isinstance(statement, CreateContinuousQuery), "the text was parsed before it was stored"
     return statement
+
+
+@lru_cache(64)
+def _zone_of(time_zone: str, rules: RecordedRules | None) -> tzinfo:
+    if rules is not None:
+        return RecordedZone(time_zone, rules.changes)
+    return zone_of_format_7(time_zone) if has_rules(time_zone) else zone_of(time_zone)
 
 
 def first_changed(query: ContinuousQuery, schedule: Schedule, window: int) -> int:

@@ -19,6 +19,7 @@ _CAUSES = {
     LossCause.RESTART_ASSUMED: "notice: increase has assumed a restart of {}",
     LossCause.LEAP_NOT_COUNTED: "notice: increase has not counted a leap of {} across zero",
     LossCause.FIRST_READING: "notice: {} is new, or its earlier readings have expired and left no result",
+    LossCause.OLD_ZONE_RULES: "its days began at another time than midnight, because the rules of {} were outdated",
 }
 
 

@@ -24,6 +24,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     LossesCleared,
     PointsChanged,
     RulesAdded,
+    ZoneRulesAdopted,
 )
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, joined_losses, read_losses
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
@@ -45,6 +46,7 @@ Step = (
     | LossesCleared
     | ContinuousQueryAdvanced
     | ExpiryAllowed
+    | ZoneRulesAdopted
 )
 
 
@@ -155,6 +157,8 @@ class ContinuousQueries:
                 return self._after_run(step)
             case ExpiryAllowed():
                 return self._after_expiry(step)
+            case ZoneRulesAdopted():
+                return self._after_adoption(step)
             case _:
                 assert_never(step)
 
@@ -206,6 +210,14 @@ class ContinuousQueries:
         backlog = backlog.after_step(step.until, takes=step.takes)
         after = self._with([query._replace(backlog=backlog, error=step.error, upkeep=upkeep)])
         return after if notes is None else after._with_losses(notes.losses)
+
+    def _after_adoption(self, step: ZoneRulesAdopted) -> "ContinuousQueries":
+        """The step of the query ends, so that a run with the former rules writes nothing more."""
+        query = self.find(step.name)
+        if query is None or query.step != (step.name, step.created, step.round):
+            return self
+        backlog = query.backlog.after_step(ALL_TIMES.first, takes=False)
+        return self._with([query._replace(backlog=backlog, rules=step.rules)])._with_losses(step.losses)
 
     def _after_expiry(self, step: ExpiryAllowed) -> "ContinuousQueries":
         changed: list[ContinuousQuery] = []

@@ -1,12 +1,14 @@
 """What the meta group knows about one continuous query, and about the expiry of a database that queries read."""
 
+from itertools import pairwise
 from typing import NamedTuple
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, read_backlog
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
-from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
+from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
+from iotdb_cluster.types.clock_changes import ClockChange, RecordedRules
 from iotdb_cluster.types.patterns import BELOW, overlap
 
 PathTimes = tuple[tuple[str, int], ...]
@@ -17,6 +19,9 @@ _WITH_REACH = -1
 """In the place of `look_back`, it says that a `Reach` and the real `look_back` follow."""
 _WITH_RISE_GAP = -2
 """As `_WITH_REACH`, which has no room for `rise_gap`."""
+_WITH_RULES = -3
+"""In the same place, it says that `RecordedRules` come first."""
+_DAY_S = 86_400
 
 
 class Reach(NamedTuple):
@@ -41,6 +46,21 @@ class Reach(NamedTuple):
         if self.rise_gap:
             return b"".join(map(i64, (_WITH_RISE_GAP, *self)))
         return b"".join(map(i64, (_WITH_REACH, self.max_gap, self.line_gap))) if self.max_gap else b""
+
+
+def encode_rules(rules: RecordedRules) -> bytes:
+    changes = each(rules.changes, lambda change: i64(change.time_s) + i32(change.offset_s) + i32(change.summer_s))
+    return text(rules.version) + i64(rules.since_s) + changes
+
+
+def read_rules(reader: PayloadReader) -> RecordedRules:
+    version = reader.text()
+    since_s = reader.i64()
+    changes = reader.each(lambda: ClockChange(reader.i64(), reader.i32(), reader.i32()), 16)
+    is_ordered = all(earlier.time_s < later.time_s for earlier, later in pairwise(changes))
+    if not changes or not is_ordered or any(abs(seconds) >= _DAY_S for change in changes for seconds in change[1:]):
+        raise MalformedInput("the clock changes of a time zone must ascend, and have offsets of less than a day")
+    return RecordedRules(version, since_s, changes)
 
 
 class Reopened(NamedTuple):
@@ -99,6 +119,8 @@ class ContinuousQuery(NamedTuple):
     upkeep: Upkeep = Upkeep()
     reach: Reach = Reach()
     """It needs `Feature.WEIGHTED_QUERIES`."""
+    rules: RecordedRules | None = None
+    """The rules of `time_zone` for all its windows. None for a fixed offset, and before `Feature.RECORDED_ZONES`."""
 
     @property
     def first_pending(self) -> int:
@@ -127,16 +149,21 @@ class ContinuousQuery(NamedTuple):
         return overlap(self.writes, other.reads)
 
     def encode(self) -> bytes:
-        """The layout of format 4, which lacks `upkeep`. Only a query that has a reach stores it."""
+        """The layout of format 4, which lacks `upkeep`. Only a query that has rules or a reach stores them."""
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
-        reach = self.reach.encode()
-        patterns = i64(self.created) + reach + i64(self.look_back) + each(self.reads, text) + each(self.writes, text)
-        return head + patterns + encode_backlog(self.backlog) + text(self.error)
+        rules = b"" if self.rules is None else i64(_WITH_RULES) + encode_rules(self.rules)
+        times = i64(self.created) + rules + self.reach.encode() + i64(self.look_back)
+        patterns = each(self.reads, text) + each(self.writes, text)
+        return head + times + patterns + encode_backlog(self.backlog) + text(self.error)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "ContinuousQuery":
         name, statement, user, identity = reader.text(), reader.text(), reader.text(), reader.blob()
         time_zone, created, look_back = reader.text(), reader.i64(), reader.i64()
+        rules = None
+        if look_back == _WITH_RULES:
+            rules = read_rules(reader)
+            look_back = reader.i64()
         reach = Reach()
         if look_back in (_WITH_REACH, _WITH_RISE_GAP):
             reach = Reach(reader.i64(), reader.i64(), reader.i64() if look_back == _WITH_RISE_GAP else 0)
@@ -145,9 +172,8 @@ class ContinuousQuery(NamedTuple):
                 raise MalformedInput(f"a continuous query with the reach {tuple(reach)}")
         reads, writes = reader.each(reader.text, 4), reader.each(reader.text, 4)
         backlog, error = read_backlog(reader), reader.text()
-        return cls(
-            name, statement, user, identity, time_zone, created, look_back, reads, writes, backlog, error, reach=reach
-        )
+        query = cls(name, statement, user, identity, time_zone, created, look_back, reads, writes, backlog, error)
+        return query._replace(reach=reach, rules=rules)
 
 
 class WaitPause(NamedTuple):

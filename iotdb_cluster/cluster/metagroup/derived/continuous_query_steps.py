@@ -10,6 +10,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     PathTimes,
     Reopened,
     WaitPause,
+    encode_rules,
+    read_rules,
 )
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
 from iotdb_cluster.errors import MalformedInput
@@ -17,6 +19,7 @@ from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.clock_changes import RecordedRules
 
 RULES_ADDED, _DROPPED, _POINTS_CHANGED, _ADVANCED = b"\x10", b"\x11", b"\x12", b"\x13"
 """The first byte of a CONTINUOUS_QUERY entry. It differs from that of a BACKUP entry, since a restore sends both."""
@@ -26,6 +29,8 @@ _EXPIRY_ALLOWED = b"\x18"
 """It needs `Feature.WAITING_EXPIRY`."""
 _EXPIRY_ALLOWED_WITH_PAUSE = b"\x19"
 """It needs `Feature.EXPIRY_PAUSES`."""
+_ZONE_RULES_ADOPTED = b"\x1f"
+"""It needs `Feature.RECORDED_ZONES`."""
 
 
 class RulesAdded(NamedTuple):
@@ -144,6 +149,24 @@ class ContinuousQueryAdvanced(NamedTuple):
         return cls(reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text())
 
 
+class ZoneRulesAdopted(NamedTuple):
+    """A query follows these rules from now on. It has no effect unless the query is still at this `step`."""
+
+    name: str
+    created: int
+    round: int
+    rules: RecordedRules
+    losses: tuple[Loss, ...]
+
+    def encode(self) -> bytes:
+        step = text(self.name) + i64(self.created) + i64(self.round)
+        return _ZONE_RULES_ADOPTED + step + encode_rules(self.rules) + each(self.losses, Loss.encode)
+
+    @classmethod
+    def read(cls, reader: PayloadReader) -> "ZoneRulesAdopted":
+        return cls(reader.text(), reader.i64(), reader.i64(), read_rules(reader), read_losses(reader))
+
+
 class SeenQuery(NamedTuple):
     """A query as the planner of an expiry saw it. It loses its points up to `cut`.
 
@@ -223,6 +246,7 @@ ContinuousQueryStep = (
     | PointsChanged
     | ContinuousQueryAdvanced
     | ExpiryAllowed
+    | ZoneRulesAdopted
 )
 
 _READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
@@ -236,6 +260,7 @@ _READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
     _LOSSES_CLEARED: lambda reader: LossesCleared(reader.text()),
     _EXPIRY_ALLOWED: ExpiryAllowed.read,
     _EXPIRY_ALLOWED_WITH_PAUSE: ExpiryAllowed.read_with_pause,
+    _ZONE_RULES_ADOPTED: ZoneRulesAdopted.read,
 }
 
 

@@ -52,6 +52,8 @@ class LossCause(IntEnum):
     LEAP_NOT_COUNTED = 43
     FIRST_READING = 44
     """No reading comes before this one, but one may have expired without leaving a result."""
+    OLD_ZONE_RULES = 50
+    """The days of a query followed rules of its time zone that were outdated. It needs `Feature.RECORDED_ZONES`."""
 
     @property
     def is_notice(self) -> bool:

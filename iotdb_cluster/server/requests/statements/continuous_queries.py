@@ -53,8 +53,9 @@ from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.recorded_zones import newest_rules
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.time_zones import zone_of
+from iotdb_cluster.types.time_zones import has_rules, zone_of
 
 USE_CQ = "USE_CQ"
 
@@ -126,6 +127,8 @@ class ContinuousQueryChanges:
         if query.reach.rise_gap and not supports(state.format, Feature.METER_QUERIES):
             query = query._replace(reach=query.reach._replace(rise_gap=0))
             warnings.append(_SHORT_RISE_GAP)
+        if has_rules(query.time_zone) and supports(state.format, Feature.RECORDED_ZONES):
+            query = query._replace(rules=newest_rules(query.time_zone, created // node.precision.per_second))
         targets = await ContinuousQueryRun(node, query).targets()
         has_targets = any(part.copies for part in await targets.bind(range(1)))
         for error in targets.left_out.values():
@@ -179,6 +182,8 @@ async def add_query(node: NodeParts, query: ContinuousQuery, deadline: Deadline)
             state.require(Feature.WEIGHTED_QUERIES)
         if query.reach.rise_gap:
             state.require(Feature.METER_QUERIES)
+        if query.rules is not None:
+            state.require(Feature.RECORDED_ZONES)
         state.continuous_queries.check_new(query)
         step: ContinuousQueryStep = RulesAdded((query,))
         if supports(state.format, Feature.QUERY_UPKEEP):

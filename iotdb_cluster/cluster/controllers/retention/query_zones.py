@@ -1,0 +1,37 @@
+"""Lets a continuous query follow a new version of the rules of its time zone, but only for the times to come.
+
+A result is stored at the start of its window. If new rules moved a window that has begun, its day would get a second
+result, and an hour would count twice or never. So a query records its rules, and every node computes with those.
+"""
+
+from iotdb_cluster.cluster.controllers.retention.pending_windows import statement_of
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import ZoneRulesAdopted
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
+from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.clock_changes import COMPARED_S, RecordedRules, differing_times
+from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.recorded_zones import changes_of, newest_rules
+from iotdb_cluster.types.time_zones import has_rules
+from iotdb_cluster.zone_rules import rules_version, zone_of_format_7
+
+
+def has_older_rules(query: ContinuousQuery) -> bool:
+    """True if this node has newer rules than the query. So a leader with old rules never undoes an update."""
+    return has_rules(query.time_zone) and (query.rules is None or query.rules.version < rules_version())
+
+
+def adoption_of_rules(query: ContinuousQuery, precision: Precision, now: int) -> ZoneRulesAdopted:
+    """The step that gives a query this node's rules. It also lists the times at which the old ones were wrong."""
+    # Windows that were computed while the clock was ahead keep their times, too.
+    computed = [span.first for span in query.backlog.taken if span.last == ALL_TIMES.last and not span.deleted]
+    since_s = max([now, *computed]) // precision.per_second + 1
+    old = query.rules or RecordedRules("", COMPARED_S.start, changes_of(zone_of_format_7(query.time_zone)))
+    newest = newest_rules(query.time_zone, since_s)
+    schedule = statement_of(query, precision).schedule
+    losses = []
+    if any(length.days or length.months for length in (schedule.unit, schedule.step)):
+        for seconds in differing_times(old.changes, newest.changes, range(old.since_s, since_s)):
+            first, stop = seconds.start * precision.per_second, seconds.stop * precision.per_second
+            losses.append(Loss(query.name, LossCause.OLD_ZONE_RULES, query.time_zone, first, stop - 1))
+    return ZoneRulesAdopted(*query.step, old.continued_by(newest), tuple(losses))

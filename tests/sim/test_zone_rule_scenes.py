@@ -1,0 +1,103 @@
+"""A new version of the rules of a time zone gives no day of a continuous query a second result, and loses none."""
+
+from datetime import timedelta, timezone
+
+import pytest
+
+from iotdb_cluster import zone_rules
+from iotdb_cluster.cluster.controllers.retention import pending_windows, query_zones
+from iotdb_cluster.types import recorded_zones
+from iotdb_cluster.types.clock_changes import LISTED_S, ClockChange
+from iotdb_cluster.types.formats import FORMAT_7
+from iotdb_cluster.types.recorded_zones import RecordedZone
+from tests.sim.cluster.moving_scene import new_session
+from tests.sim.cluster.query_scene import QueryScene
+
+pytestmark = pytest.mark.slow
+
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
+ZONE = "America/Vancouver"
+DAILY = "CREATE CQ daily BEGIN SELECT sum(s) INTO root.daily.d(s) FROM root.raw.d GROUP BY(1d) END"
+SHIFTS = "CREATE CQ shifts BEGIN SELECT sum(s) INTO root.shifts.d(s) FROM root.raw.d GROUP BY(8h) END"
+OLD_RULES = timezone(timedelta(hours=-8))
+
+
+@pytest.fixture
+def install(monkeypatch):
+    """Gives all nodes a version of the rules. The system's files keep the old one."""
+
+    def forget():
+        pending_windows._parsed.cache_clear()
+        pending_windows._zone_of.cache_clear()
+
+    def installed(version, zone):
+        monkeypatch.setattr(zone_rules, "_loaded", {ZONE: zone})
+        for module in (recorded_zones, query_zones):
+            monkeypatch.setattr(module, "rules_version", lambda: version)
+        forget()
+
+    for module in (pending_windows, query_zones):
+        monkeypatch.setattr(module, "zone_of_format_7", lambda name: OLD_RULES)
+    yield installed
+    forget()
+
+
+class ZoneScene(QueryScene):
+    """Each hour of the last six days has a point with the value 1."""
+
+    def begin(self):
+        self.first_midnight = self.now - (self.now - 8 * HOUR_MS) % DAY_MS - 6 * DAY_MS
+        self.write("d", range(self.first_midnight, self.now, HOUR_MS))
+        session = new_session()
+        session.time_zone = ZONE
+        for statement in (DAILY, SHIFTS):
+            assert not isinstance(self.attempt(statement, self.nodes[0], session), Exception)
+        self.come_to_rest()
+        return self
+
+    def new_rules(self, hours):
+        """Three days ago, the zone has moved its clocks."""
+        moved = ClockChange(self.first_midnight // 1_000 + 3 * 86_400 + 7_200, (hours - 8) * 3_600, 0)
+        return RecordedZone(ZONE, (ClockChange(LISTED_S.start, -8 * 3_600, 0), moved))
+
+    def compute_all_again(self):
+        self.restart_all()
+        self.settle()
+        self.write("d", range(self.first_midnight, self.now, HOUR_MS), 2)
+        self.come_to_rest()
+
+
+@pytest.mark.parametrize(("hours", "old_format"), [(1, None), (-1, None), (1, FORMAT_7)])
+def test_past_windows_stay_and_later_ones_follow_the_new_rules(install, hours, old_format):
+    install("2025b", OLD_RULES)
+    scene = ZoneScene(3 if old_format else 1, old_format=old_format).begin()
+    days, shifts = scene.points("root.daily.d"), scene.points("root.shifts.d")
+    assert {scene.first_midnight + day * DAY_MS: 24 for day in range(6)} == days
+
+    install("2026b", scene.new_rules(hours))
+    scene.compute_all_again()
+    assert dict.fromkeys(days, 48) == scene.points("root.daily.d")
+    assert dict.fromkeys(shifts, 16) == scene.points("root.shifts.d")
+    (loss,) = scene.rows("SHOW CQ LOSSES")
+    assert ("daily", f"because the rules of {ZONE} were outdated") == (loss[1], loss[-1].rpartition(", ")[2])
+
+    schedule = pending_windows.statement_of(scene.queries.named("daily"), scene.leader().node.cluster.state.precision)
+    today = schedule.schedule.window_at(scene.first_midnight + 6 * DAY_MS)
+    lengths = [
+        (schedule.schedule.end_of(day) - schedule.schedule.start_of(day)) // HOUR_MS for day in (today, today + 1)
+    ]
+    assert [24 - hours, 24] == lengths
+
+
+def test_a_leader_with_older_rules_keeps_the_recorded_ones(install):
+    install("2025b", OLD_RULES)
+    scene = ZoneScene()
+    scene.first_midnight = scene.now - (scene.now - 8 * HOUR_MS) % DAY_MS - 6 * DAY_MS
+    install("2026b", scene.new_rules(1))
+    days = scene.begin().points("root.daily.d")
+    assert [24, 24, 24, 23, 24, 24] == list(days.values())[:6]
+
+    install("2025b", OLD_RULES)
+    scene.compute_all_again()
+    assert {time: 2 * total for time, total in days.items()} == scene.points("root.daily.d")
+    assert [] == scene.problems()
