@@ -26,11 +26,13 @@ ROWS_A_DAY = 10_000
 DEVICES = ("a", "b")
 
 
-def new_cluster(tmp_path, node_count):
+def new_cluster(tmp_path, node_count, **changes):
     settings = {"disk_reserve_mb": RESERVE_MB, "segment_max_mb": 4, "log_keep_mb": 2, "memtable_limit_mb": 16}
     # The node keeps the files of a backup for so long after their last read.
     settings["snapshot_timeout_ms"] = 15_000
-    return LocalCluster.open(tmp_path / "cluster", node_count=node_count, settings=settings, with_gateways=True)
+    return LocalCluster.open(
+        tmp_path / "cluster", node_count=node_count, settings=settings | changes, with_gateways=True
+    )
 
 
 @pytest.fixture
@@ -131,7 +133,7 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
     assert all(node.is_running for node in cluster.nodes)
 
 
-def write_until_refused(session, first_day):
+def write_until_refused(session, first_day, refusal=DiskNearlyFull):
     """Write 1.6 MB for each day. Return the first day that was refused."""
     random = np.random.default_rng(first_day)
     for day in range(first_day, first_day + 300):
@@ -139,22 +141,23 @@ def write_until_refused(session, first_day):
         values = {f"s{number}": random.random(len(times)) for number in range(10)}
         try:
             session.insert_tablet("root.plant.press", list(values), ["DOUBLE"] * 10, times, list(values.values()))
-        except DiskNearlyFull:
+        except refusal:
             return day
     pytest.fail("the quota has not stopped the writes")
 
 
 def test_a_node_that_fills_its_quota_refuses_writes_until_it_has_room(run_command, tmp_path):
-    cluster = new_cluster(tmp_path, 1)
+    # As with the defaults, the ballast can hold a flush several times.
+    cluster = new_cluster(tmp_path, 1, disk_reserve_mb=48, memtable_limit_mb=6)
     with running_on_small_disks(cluster, "quota"), session_of(cluster) as session:
         (node,) = cluster.nodes
-        set_quota(node.directory, 100)
+        set_quota(node.directory, 120)
         days = write_until_refused(session, 0)
         assert node.is_running
         wait_for(lambda: report_of(node).is_disk_overstated, "the node reports its quota")
         assert "look for a quota" in run_command("status", "--meta", address(node)).stdout
 
-        set_quota(node.directory, 200)
+        set_quota(node.directory, 220)
         wait_for(lambda: takes_writes(session), "writes resume under the larger quota")
         days = write_until_refused(session, days)
 
@@ -165,4 +168,22 @@ def test_a_node_that_fills_its_quota_refuses_writes_until_it_has_room(run_comman
         session.execute(f"DELETE FROM root.plant.** WHERE time < {days // 2 * DAY_MS}")
         wait_for(lambda: takes_writes(session), "writes resume after the deletion", 60)
         assert (days - days // 2) * 2 * ROWS_A_DAY == rows_of(session)
+        assert node.is_running
+
+
+def test_a_node_whose_flush_is_larger_than_its_ballast_starts_again_under_its_quota(tmp_path):
+    cluster = new_cluster(tmp_path, 1, memtable_limit_mb=32)
+    with running_on_small_disks(cluster, "quota"):
+        (node,) = cluster.nodes
+        set_quota(node.directory, 60)
+        with session_of(cluster) as session:
+            days = write_until_refused(session, 0, RequestError)
+        for _ in range(2):
+            cluster.kill(node)
+            cluster.start()
+            cluster.wait_until_ready()
+        with session_of(cluster) as session:
+            assert rows_of(session) >= days * 2 * ROWS_A_DAY
+            session.execute("DROP DATABASE root.plant")
+            wait_for(lambda: takes_writes(session), "writes resume", 60)
         assert node.is_running

@@ -43,27 +43,29 @@ class BallastKeeper:
         """None while a probe waits or runs."""
 
     def after_turn(self, now_ms: int) -> None:
+        if self._ballast.beside.is_overstated != self._context.is_disk_overstated:
+            self._note_change_of_trust()
         if now_ms < self._check_at_ms:
             return
         self._check_at_ms = now_ms + CHECK_INTERVAL_MS
-        self._check_free_space(now_ms)
+        if self._context.is_disk_overstated and self._probe_at_ms is not None and now_ms >= self._probe_at_ms:
+            self._probe_at_ms = None
+            self._context.submit(self._probe)
         if self._may_resize:
             self._check_size()
 
-    def _check_free_space(self, now_ms: int) -> None:
-        space = self._ballast.beside
-        is_overstated = space.is_overstated
-        if is_overstated and not self._context.is_disk_overstated:
+    def _note_change_of_trust(self) -> None:
+        self._context.is_disk_overstated = not self._context.is_disk_overstated
+        # The groups would go on with their last figure for a second, and their inserts could use up the ballast.
+        for member in self._groups:
+            member.room.measure()
+        if self._context.is_disk_overstated:
             log.warning(
                 "disk_space_refused",
-                reported_free_mb=space.reported_bytes() // MIB,
+                reported_free_mb=self._ballast.beside.reported_bytes() // MIB,
                 effect="the node counts only the space that the file system grants",
                 remedy="look for a quota",
             )
-        self._context.is_disk_overstated = is_overstated
-        if is_overstated and self._probe_at_ms is not None and now_ms >= self._probe_at_ms:
-            self._probe_at_ms = None
-            self._context.submit(self._probe)
 
     def _probe(self) -> None:
         clock = self._context.clock

@@ -1,8 +1,12 @@
 """A disk that is nearly full: writes are answered 503, reads and deletes go on, and it recovers alone."""
 
+import errno
+import os
 import struct
+from contextlib import suppress
 
 import pytest
+from thriftpy2.transport import TTransportException
 
 from iotdb_cluster.cluster.datagroup import room
 from iotdb_cluster.protocol.payloads.plans import encode_plan
@@ -118,3 +122,30 @@ def test_a_node_takes_writes_again_when_its_disk_has_room(small, full):
     free["mb"] = 101
     wait_for(lambda: 200 == code(session.insert("root.full.d", 2, s="2")), "the node takes writes again")
     assert [(1, 1), (2, 2)] == read(node, "root.full.d.s", DataType.INT64)
+
+
+@pytest.mark.slow
+def test_after_a_sync_has_met_a_quota_the_next_start_knows_that_the_disk_is_full(tmp_path, monkeypatch):
+    """A file server reports a full quota only at a sync, and `statvfs` never does."""
+
+    def refuse(*_):
+        raise OSError(errno.EDQUOT, "Disk quota exceeded")
+
+    with one_node(tmp_path, disk_reserve_mb=32) as node:
+        with logged_in(node) as session:
+            assert 200 == code(session.insert("root.full.d", 1, s="1"))
+        wait_for(lambda: node.report().ballast_bytes >= 8 * MIB, "the ballast has grown")
+        with monkeypatch.context() as patch:
+            patch.setattr(os, "fdatasync", refuse)
+            with logged_in(node) as session, suppress(TTransportException):
+                session.client.executeStatement(RPC.TSExecuteStatementReq(session.id, "flush", 1))
+            wait_for(lambda: node.exit_status, "the node has exited")
+        node.stop()
+
+        monkeypatch.setattr(os, "posix_fallocate", refuse)
+        node.start()
+        wait_for(lambda: node.is_ready, "the node has started again")
+        with logged_in(node) as session:
+            assert 503 == code(session.insert("root.full.d", 2, s="2"))
+            assert [(1, 1)] == read(node, "root.full.d.s", DataType.INT64)
+            assert 200 == code(session.delete(1, "root.full.d.s"))
