@@ -280,6 +280,14 @@ class DiskNearlyFull(RequestError):
     code = StatusCode.DISK_SPACE_INSUFFICIENT_ERROR
 
 
+class TooManySeries(RequestError):
+    """New series would exceed `series_memory_limit_mb`.
+
+    Its code is none that writers repeat, because they would stop writing the existing series. It is not that of a
+    wrong type either, for which a continuous query would leave a series out.
+    """
+
+
 class Busy(RequestError):
     """A limit is reached. The call had no effect and may be repeated."""
 

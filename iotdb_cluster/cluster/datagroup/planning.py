@@ -11,12 +11,14 @@ from typing import TypeVar, cast
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
 from iotdb_cluster.cluster.datagroup.entries import routed
 from iotdb_cluster.cluster.datagroup.generations import other_generation
+from iotdb_cluster.cluster.datagroup.series_limit import NO_LIMIT, Allowance, SeriesBudget
 from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import (
     PathNotFound,
     RequestError,
     StorageGroupUnknown,
+    TooManySeries,
     Unsupported,
     ValueRefused,
 )
@@ -55,11 +57,12 @@ from iotdb_cluster.types.plans import (
     TakeChangesPlan,
     WidenPlan,
 )
+from iotdb_cluster.types.schema import Measurement
 from iotdb_cluster.types.widening import former_types, widening_advice
 
 _Blocks = TypeVar("_Blocks", BlockPlan, BlockListPlan)
 
-_STALE_REFUSALS = (StorageGroupUnknown, PathNotFound, ValueRefused)
+_STALE_REFUSALS = (StorageGroupUnknown, PathNotFound, ValueRefused, TooManySeries)
 """A member that has not applied all entries may refuse a valid plan with these."""
 
 _CHECKS: dict[PlanKind, Callable[[str], object]] = {
@@ -119,6 +122,8 @@ class Prepared:
     """The slots that the current plan names. The entries that it needs name them, too."""
     generations: Named = ()
     """Like `slots`, the generations that the current plan names."""
+    budget: SeriesBudget | None = None
+    """None until a plan needs a new series."""
 
     def encode(self, plan: Plan) -> bytes:
         return of_generations(self.generations, encode_plan(plan))
@@ -199,6 +204,7 @@ class Planner:
     entry_max_bytes: int = 1 << 31
     generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
     """The generation of a result of `database_of`. Both follow the meta log."""
+    series_allowance: Callable[[], Allowance] = lambda: NO_LIMIT
 
     def prepare(
         self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
@@ -288,7 +294,12 @@ class Planner:
         known = self.known_series(plan.block.devices)
         planner = SparsePlanner if plan.block.is_sparse else BlockPlanner
         with turn_of(data):
-            return planner(plan, known, auto_create=self.auto_create).prepare()
+            return self._budget(prepared).limited(planner(plan, known, auto_create=self.auto_create).prepare())
+
+    def _budget(self, prepared: Prepared) -> SeriesBudget:
+        if prepared.budget is None:
+            prepared.budget = SeriesBudget(self.series_allowance(), self.known_series)
+        return prepared.budget
 
     def _add_tablet(self, tablet: TabletPlan, prepared: Prepared) -> int:
         """Add a tablet of 2020 as a block.
@@ -319,9 +330,13 @@ class Planner:
                 self._add_missing_series(BlockPlan(opened, block), prepared)
             case CreateTimeseriesPlan():
                 paths.check_series(plan.path)
-                self._open_database(plan.path, prepared)
+                opened = self._open_database(plan.path, prepared)
+                device, name = paths.split_series(plan.path)
+                creation = CreateSeriesPlan(opened, (device,), (Measurement(name, plan.data_type),))
+                self._budget(prepared).check(creation)
             case CreateSeriesPlan():
                 self._open_database(plan.database, prepared)
+                self._budget(prepared).check(plan)
             case ChangePropertiesPlan() | WidenPlan():
                 pass  # checked when it is applied, because an entry that changes the series may not be applied yet
             case DeletePlan() | DeleteTimeseriesPlan():
@@ -361,6 +376,7 @@ class Planner:
         if checked.refusals:
             raise checked.refusals[0][0]
         for creation in checked.creations:
+            self._budget(prepared).check(creation)
             prepared.add(creation)
         return checked
 

@@ -1,0 +1,76 @@
+"""Removes the values of series that will not be created from a typed block."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.storage.columns.block_rows import devices_of_rows
+from iotdb_cluster.storage.columns.blocks import ENDS, Positions, block_of, rows_of
+from iotdb_cluster.storage.columns.cell_lists import CellArrays
+from iotdb_cluster.storage.columns.frames import Mask
+from iotdb_cluster.storage.columns.values import TIME
+from iotdb_cluster.storage.timeseries.memory.deletions import without_cells
+from iotdb_cluster.types.block import Block, CellList
+from iotdb_cluster.types.plans import CreateSeriesPlan
+
+
+class Remainder(NamedTuple):
+    block: Block | None
+    """None if no value is left."""
+    kept: Positions
+    """The rows that still have a value."""
+    changed: Positions
+    """The rows that have lost one."""
+
+
+def without_series(block: Block, plans: Sequence[CreateSeriesPlan]) -> Remainder:
+    """Remove the values of all series of the plans."""
+    if isinstance(block.columns, CellList):
+        return _of_sparse_block(block, CellArrays.of(block.columns), plans)
+    return _of_table(block, plans)
+
+
+def _places_by_name(block: Block, plans: Sequence[CreateSeriesPlan]) -> Iterator[tuple[str, list[int]]]:
+    """Each measurement of each plan, with the positions of its devices in the block."""
+    places = {device: place for place, device in enumerate(block.devices)}
+    for plan in plans:
+        own = [places[device] for device in plan.devices]
+        for series in plan.measurements:
+            yield series.name, own
+
+
+def _of_table(block: Block, plans: Sequence[CreateSeriesPlan]) -> Remainder:
+    rows = rows_of(block)
+    devices: dict[str, Mask] = {}
+    for name, places in _places_by_name(block, plans):
+        if name not in devices:
+            devices[name] = np.zeros(len(block.devices), np.bool_)
+        devices[name][places] = True
+    counts = rows.counts
+    gone = {name: is_chosen.repeat(counts) for name, is_chosen in devices.items()}
+    is_changed = np.zeros(len(rows), np.bool_)
+    for (name, _), column in rows.columns.items():
+        if name in gone:
+            is_changed |= gone[name] if column.valid is None else gone[name] & column.valid
+    rows = without_cells(rows, [(name, 0, is_gone) for name, is_gone in gone.items()])
+    kept = np.flatnonzero(rows.has_value())
+    left = block_of(rows.with_values(), rules=block.rules) if len(kept) else None
+    return Remainder(left, kept, np.flatnonzero(is_changed))
+
+
+def _of_sparse_block(block: Block, cells: CellArrays, plans: Sequence[CreateSeriesPlan]) -> Remainder:
+    """It may have a name for each value, so nothing here has a cell for each row and name."""
+    width = len(cells.names)
+    numbers = {name: number for number, name in enumerate(cells.names)}
+    gone = [place * width + numbers[name] for name, places in _places_by_name(block, plans) for place in places]
+    is_gone = np.isin(cells.device_of(block.row_ends) * width + cells.name_of, gone)
+    changed = np.unique(cells.rows[is_gone])
+    counts = np.bincount(cells.rows[~is_gone], minlength=block.rows)
+    kept = np.flatnonzero(counts)
+    if not len(kept):
+        return Remainder(None, kept, changed)
+    devices, ends = devices_of_rows(block, kept)
+    times = np.frombuffer(block.times, TIME)[kept].tobytes()
+    left = cells.chosen(np.flatnonzero(~is_gone), counts[kept]).packed()
+    return Remainder(Block(devices, ends.astype(ENDS).tobytes(), times, left, block.rules), kept, changed)

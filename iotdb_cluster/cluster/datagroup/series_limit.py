@@ -1,0 +1,130 @@
+"""Keeps new series from filling the memory of a group's members (docs/internals/writes.md, "The limit on series").
+
+Only a leader decides, before it proposes. So applying an entry, opening a directory, copying a replica and moving a
+slot never depend on the limit, and a node can hold more than its limit allows.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock
+from iotdb_cluster.cluster.datagroup.block_remainders import without_series
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.errors import TooManySeries
+from iotdb_cluster.storage.timeseries.schema.sizes import (
+    added_series_bytes,
+    device_bytes,
+    measurement_bytes,
+    template_bytes,
+)
+from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.types.identity import NodeId, address_text
+from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
+from iotdb_cluster.types.schema import Measurement
+from iotdb_cluster.types.sizes import MIB
+
+
+class Allowance(NamedTuple):
+    """The bytes that new series may take in a group, and the name of the member that has the fewest."""
+
+    size_bytes: int
+    node: str
+
+
+NO_LIMIT = Allowance(1 << 62, "")
+
+
+class SeriesRoom:
+    """The memory that this node and the others have left for series. For any thread."""
+
+    def __init__(self, context: Context, used_bytes: Callable[[], int]) -> None:
+        """`used_bytes` returns the memory of the series of all replicas on this node."""
+        self._context = context
+        self._used_bytes = used_bytes
+        self._leads: dict[NodeId, int] = {}
+        """How much more room each other node had than this one, when it told that last.
+
+        Replicas grow and shrink together. So this stays about right between two probes, and while that node is off.
+        """
+
+    @property
+    def spare_bytes(self) -> int:
+        """It is negative above the limit."""
+        return self._context.settings.series_memory_limit_mb * MIB - self._used_bytes()
+
+    def note_peer(self, peer: NodeId, spare_bytes: int) -> None:
+        self._leads[peer] = spare_bytes - self.spare_bytes
+
+    def allowance(self, members: Iterable[NodeId]) -> Allowance:
+        """The smallest member decides, because it must take whatever the others commit."""
+        me = self._context.me
+        lead, tightest = min([(0, me.identifier), *[(self._leads[id_], id_) for id_ in members if id_ in self._leads]])
+        node = self._context.address_book.find(tightest)
+        name = str(tightest) if node is None else address_text(node.meta_address)
+        return Allowance(self.spare_bytes + lead, name)
+
+
+class SeriesBudget:
+    """Admits the new series of one batch of plans, device by device, until the allowance is used up."""
+
+    def __init__(self, allowance: Allowance, known_series: Callable[[tuple[str, ...]], DeviceKinds]) -> None:
+        self._left_bytes, self._node = allowance
+        self._known_series = known_series
+        self._admitted: set[str] = set()
+        """Several plans of a batch may create the same series. The later ones must not be refused."""
+        self._templates: set[tuple[Measurement, ...]] = set()
+        """Devices with the same measurements share them, even if each comes with a plan of its own."""
+
+    def check(self, plan: CreateSeriesPlan) -> None:
+        """Raise `TooManySeries` unless all series of a plan exist or fit."""
+        if self._refused_devices(plan):
+            raise self._error()
+
+    def limited(self, block: PreparedBlock) -> PreparedBlock:
+        """A block without the new series that do not fit. Their rows are refused, but keep their other values."""
+        if block.plan is None or not block.creations:
+            return block
+        refused = [replace(plan, devices=self._refused_devices(plan)) for plan in block.creations]
+        if not any(plan.devices for plan in refused):
+            return block
+        admitted = [_without_devices(plan, gone.devices) for plan, gone in zip(block.creations, refused, strict=True)]
+        creations = tuple([creation for creation in admitted if creation.devices])
+
+        left = without_series(block.plan.block, [plan for plan in refused if plan.devices])
+        positions = np.arange(block.plan.block.rows) if block.kept is None else block.kept
+        plan = None if left.block is None else BlockPlan(block.plan.database, left.block)
+        refusal = self._error(), positions[left.changed]
+        return PreparedBlock(plan, True, creations, positions[left.kept], (*block.refusals, refusal))
+
+    def _refused_devices(self, plan: CreateSeriesPlan) -> tuple[str, ...]:
+        kinds, kind_of = self._known_series(plan.devices)
+        new_counts = [sum([series.name not in known for series in plan.measurements]) for known in kinds]
+        refused: list[str] = []
+        for device, kind in zip(plan.devices, kind_of.tolist(), strict=True):
+            count = new_counts[kind]
+            if not count:
+                continue
+            if self._left_bytes <= 0 and device not in self._admitted:
+                refused.append(device)
+                continue
+            self._admitted.add(device)
+            self._left_bytes -= added_series_bytes(count) if kinds[kind] else device_bytes(device, range(count))
+        if any(new_counts) and plan.measurements not in self._templates:
+            self._templates.add(plan.measurements)
+            self._left_bytes -= template_bytes(len(plan.measurements)) + measurement_bytes(plan.measurements)
+        return tuple(refused)
+
+    def _error(self) -> TooManySeries:
+        """The writer may not see other databases, so the message does not name the paths that take the memory."""
+        return TooManySeries(
+            f"too many series: new ones would exceed series_memory_limit_mb on {self._node}. 'iotdb-cluster status' "
+            "names the path or tag that grows. Send ids as fields instead of tags, delete series, or raise the limit"
+        )
+
+
+def _without_devices(plan: CreateSeriesPlan, devices: Iterable[str]) -> CreateSeriesPlan:
+    gone = set(devices)
+    return replace(plan, devices=tuple([device for device in plan.devices if device not in gone]))
