@@ -10,10 +10,8 @@ from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.types.clock_changes import ClockChange, RecordedRules
 
 RULES = RecordedRules("2026b", 7, (ClockChange(-1, -28_800, 0), ClockChange(9, -25_200, 3_600)))
-RULES_BYTES = bytes.fromhex(
-    "00000005 3230323662 0000000000000007 00000002"
-    "ffffffffffffffff ffff8f80 00000000 0000000000000009 ffff9d90 00000e10"
-)
+CHANGES_BYTES = bytes.fromhex("00000002 ffffffffffffffff ffff8f80 00000000 0000000000000009 ffff9d90 00000e10")
+RULES_BYTES = bytes.fromhex("00000005 3230323662 0000000000000007") + CHANGES_BYTES
 STEP_HEAD = bytes.fromhex("1f 00000001 71 0000000000000005 0000000000000002")
 
 

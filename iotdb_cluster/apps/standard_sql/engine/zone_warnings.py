@@ -9,12 +9,15 @@ from functools import cache
 
 import duckdb
 import numpy as np
+import structlog
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.zones import known_zone
 from iotdb_cluster.types.clock_changes import COMPARED_S
 from iotdb_cluster.types.recorded_zones import changes_of
 from iotdb_cluster.zone_rules import UPDATE_ADVICE, named_zone, rules_version
+
+log = structlog.get_logger()
 
 _SAMPLE_S = 86_400
 _OFFSETS = """
@@ -62,4 +65,7 @@ def _differing_times_s(zone: str, stop_year: int) -> tuple[int, int] | None:
     times_s = np.sort([*days, *around])
     own_offsets_s = changes[changes[:, 0].searchsorted(times_s, side="right") - 1, 1]
     differing = times_s[own_offsets_s != offsets_s]
-    return (int(differing[0]), int(differing[-1])) if len(differing) else None
+    if not len(differing):
+        return None
+    log.warning("time_zone_rules_differ", zone=zone, rules=rules_version(), duckdb=duckdb.__version__)
+    return int(differing[0]), int(differing[-1])

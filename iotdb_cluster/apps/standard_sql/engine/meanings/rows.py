@@ -6,8 +6,8 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.array_literals import array
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules, unsupported
 from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import is_recursion
-from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import decimals_of
-from iotdb_cluster.apps.standard_sql.engine.templates import filled, function_name, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import decimals_of, is_inexact
+from iotdb_cluster.apps.standard_sql.engine.templates import call, filled, function_name, without_parentheses
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 
@@ -63,6 +63,13 @@ def _fetch(node: exp.Fetch) -> exp.Expr:
     return node
 
 
+def _row_count(node: exp.Limit | exp.Offset, types: Types) -> exp.Expr:
+    """As in a cast, a numeric rounds a half up."""
+    if node.expression is not None and is_inexact(types.of(node.expression)):
+        node.set("expression", call("round", node.expression))
+    return node
+
+
 def _json_aggregate(node: exp.JSONArrayAgg) -> exp.Expr:
     """sqlglot renames the function, so DuckDB's error would have a name that the user has not written."""
     raise PgError(SqlState.UNDEFINED_FUNCTION, "function json_agg does not exist: use to_json(array_agg(value))")
@@ -96,5 +103,5 @@ RULES = Rules(
         exp.Is: _null_test,
         exp.JSONArrayAgg: _json_aggregate,
     },
-    typed={exp.Column: _column, exp.Union: _recursion},
+    typed={exp.Column: _column, exp.Union: _recursion, exp.Limit: _row_count, exp.Offset: _row_count},
 )

@@ -44,6 +44,7 @@ class Scopes:
         self._other_names = other_names
         self._scopes: list[_Scope] = []
         self._visible: dict[int, dict[tuple[str, str], list[Output]]] = {}
+        self._names: dict[int, set[str]] = {}
         self._outputs: dict[int, tuple[exp.Expr, list[Output]]] = {}
         """By the `id` of a query. The entry keeps the query alive, so that no other node gets this `id`."""
         pending: list[tuple[exp.Expr, int | None]] = [(tree, None)]
@@ -72,16 +73,15 @@ class Scopes:
         name = column.name.lower()
         is_hidden = False
         for select, relations in _selects_around(column):
-            owners = [one for one in relations if any(name == output.name.lower() for output in self._renamed(one))]
+            owners = [relation for relation in relations if name in self._names_in(relation)]
             if owners or not all(map(self.outputs, relations)):
                 return owners if is_hidden else []
-            aliases = [item.alias.lower() for item in select.expressions]
-            if name in aliases and _is_key_of(select, column):
+            is_alias = any(name == item.alias.lower() for item in select.expressions)
+            if is_alias and _is_key_of(select, column):
                 return []
-            is_hidden |= name in aliases or name in map(_name_of, _relations_of(select))
-            is_hidden |= any(
-                name == output.name.lower() for one in _relations_of(select) for output in self._renamed(one)
-            )
+            # DuckDB also lets a subquery in FROM see its neighbours without LATERAL.
+            neighbours = _relations_of(select)
+            is_hidden |= is_alias or any(name == _name_of(one) or name in self._names_in(one) for one in neighbours)
         return []
 
     def outputs(self, query: exp.Expr) -> list[Output]:
@@ -91,6 +91,11 @@ class Scopes:
             self._outputs[id(query)] = query, []
             self._outputs[id(query)] = query, self._find_outputs(query)
         return self._outputs[id(query)][1]
+
+    def _names_in(self, relation: exp.Expr) -> set[str]:
+        if id(relation) not in self._names:
+            self._names[id(relation)] = {output.name.lower() for output in self._renamed(relation)}
+        return self._names[id(relation)]
 
     def _visible_in(self, number: int) -> dict[tuple[str, str], list[Output]]:
         """By the names of the table and the column. An alias of the SELECT counts only if no column has its name."""
