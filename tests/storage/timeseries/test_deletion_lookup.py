@@ -120,6 +120,22 @@ def test_statistics_give_the_last_value_after_a_deletion_of_earlier_ones(flushed
     assert [40] == last_value(flushed)
 
 
+@pytest.mark.parametrize(
+    ("spans", "times"),
+    [
+        ([(EVER[0], 1), (4, EVER[1])], [2, 3]),
+        ([(2, 2), (3, 3)], [1, 4]),
+        ([(2, 3), (1, 2), (2, 2)], [4]),
+        ([(EVER[0], 2), (3, EVER[1])], []),
+    ],
+)
+def test_adjacent_nested_and_open_spans_hide_exactly_their_times(flushed, spans, times):
+    flushed.write(*[DeletePlan(until, "root.sg.d.*", since) for since, until in spans])
+    scan = DeviceScan(["root.sg.d"], None, *EVER, RowChoice.ALL)
+    assert times == [time for _, time, _ in scanned_rows(flushed.store, scan, PageLimits(100, 1))]
+    assert [10 * time for time in times[-1:]] == last_value(flushed)
+
+
 def test_a_deletion_spares_a_later_file_that_another_one_affects(flushed):
     flushed.write(DeletePlan(4, "root.sg.d", 3), tablet("root.sg.d", {"s": (I, [31, 41])}, [3, 4]))
     flushed.flush()

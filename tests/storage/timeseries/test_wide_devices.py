@@ -3,13 +3,14 @@
 import numpy as np
 import pytest
 
+from iotdb_cluster.storage.timeseries.memory import memtable
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.types.plans import DeletePlan, WidenPlan, WidenStep
+from iotdb_cluster.types.plans import DeletePlan, DeleteTimeseriesPlan, WidenPlan, WidenStep
 from iotdb_cluster.types.precision import LEAST_TIME
 from tests.storage.timeseries.aggregates import D, I, T
-from tests.storage.timeseries.timeseries_model import block, read_all, tablet
+from tests.storage.timeseries.timeseries_model import block, create, read_all, tablet
 
 DEVICE = "root.sg.d"
 NAMES = [f"s{number:02}" for number in range(12)]
@@ -85,6 +86,33 @@ def test_a_merge_of_wide_files_converts_widened_series(bench_over):
     assert bench.compact()
     assert [D] == [index.columns["s05"][1] for index in bench.indexes]
     assert [(time, 7.0) for time in range(10)] == read_all(bench.store, f"{DEVICE}.s05")
+
+
+def test_a_merge_drops_a_band_of_dropped_series_and_keeps_their_successor(wide):
+    flush_rows(wide, range(10))
+    wide.write(*[DeleteTimeseriesPlan(f"{DEVICE}.{name}") for name in NAMES[4:8]], create(f"{DEVICE}.s05", T))
+    wide.write(tablet(DEVICE, {"s05": (T, [b"new"])}, [12]))
+    flush_rows(wide, range(10, 30), names=NAMES[:4] + NAMES[8:])
+    assert wide.compact()
+    assert [(12, b"new")] == read_all(wide.store, f"{DEVICE}.s05")
+    assert list(range(30)) == [time for time, _ in read_all(wide.store, f"{DEVICE}.s11")]
+
+
+def test_a_row_group_whose_series_are_all_deleted_is_left_out(wide):
+    flush_rows(wide, range(20))
+    wide.write(*[DeletePlan(15, f"{DEVICE}.{name}", 8) for name in NAMES])
+    flush_rows(wide, range(20, 40))
+    assert wide.compact()
+    assert [(8, 8, 8, 8)] == [index.row_groups for index in wide.indexes]
+    assert [*range(8), *range(16, 40)] == [time for time, _ in read_all(wide.store, f"{DEVICE}.s00")]
+
+
+def test_single_rows_of_a_wide_device_soon_become_a_smaller_block(monkeypatch):
+    monkeypatch.setattr(memtable, "WAITING_BYTES", 40_000)
+    table, shape = memtable.MemoryTable(), memtable.shape_of(tuple((name, D) for name in NAMES))
+    grown = [table.add_row((DEVICE, time, shape, (0.5,) * len(NAMES)), 0) for time in range(70)]
+    assert [63] == [len(each.rows) for each in table.blocks]
+    assert sum(grown) < 70 * grown[0] / 2
 
 
 def test_a_sparse_file_is_merged_with_a_wide_one(bench_over):

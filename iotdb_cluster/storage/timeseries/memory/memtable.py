@@ -34,7 +34,12 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_le
 from iotdb_cluster.types.schema import DataType
 
 ROWS_PER_BLOCK = 512
-"""Single rows wait until there are this many, and then become a block."""
+WAITING_BYTES = 8 << 20
+"""Single rows wait until there are this many, or they take so much memory. Then they become a block.
+
+A block is far smaller. Without the second limit, the rows of a wide device would fill the memory before they are enough
+for scaling and statistics.
+"""
 
 _SINGLE_ROW_VALUES = 64
 """A sparse row with more values stays a block. Its shape would cost more than that, and may never come again."""
@@ -243,7 +248,8 @@ class MemoryTable:
             if type(value) is bytes:
                 grown += len(value)
         self._row_bytes += grown
-        return grown + self.settle() if len(self.rows) >= ROWS_PER_BLOCK else grown
+        is_full = len(self.rows) >= ROWS_PER_BLOCK or self._row_bytes >= WAITING_BYTES
+        return grown + self.settle() if is_full else grown
 
     def add(self, rows: DeviceRows, clean: int) -> int:
         """Add rows that are newer than all others. Return by how many bytes the memory grew."""
