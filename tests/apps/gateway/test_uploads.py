@@ -209,3 +209,13 @@ def test_an_import_reports_progress_and_ends_with_its_client(
         assert 1 == len(list(tmp_path.glob("*/*")))
     connection.close()
     wait_for(lambda: not process.is_running() and not any(tmp_path.iterdir()), "the process and its files are gone")
+
+
+def test_a_gateway_without_a_temporary_directory_names_the_remedy(
+    node: RunningNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", None)
+    monkeypatch.setattr(tempfile, "_candidate_tempdir_list", list)
+    with gateway([node.client_address]) as http:
+        refusal = http.post("/api/uploads", size="1")
+    assert (507, True) == (refusal.status, "set TMPDIR" in refusal.json["message"])
