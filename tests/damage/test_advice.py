@@ -15,6 +15,7 @@ from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.damage.history import points_of
 from tests.nodes.rig import wait_for
+from tests.project.followers import Followers
 
 pytestmark = pytest.mark.slow
 
@@ -50,6 +51,7 @@ def collector(server, acknowledged):
 def test_the_advice_of_status_keeps_the_points_since_the_last_backup(server):
     node = server.node
     server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)")
+    followers = Followers(node, "root.a")
     server.run("backup", "BACKUP")
     (file,) = node.directory.glob("data/*/root.a/*.parquet")
     acknowledged = {(SERIES, 1): 1}
@@ -66,11 +68,14 @@ def test_the_advice_of_status_keeps_the_points_since_the_last_backup(server):
         server.run(*words_of("restore", done.out))
     assert acknowledged.items() <= points_of(server).items()
     assert (node.directory / "damaged" / file.relative_to(node.directory)).exists()
+    followers.check()
 
 
 def test_a_rescue_loses_nothing_if_a_collector_reaches_the_empty_node_first(server):
     node = server.node
     acknowledged = {}
+    server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)")
+    followers = Followers(node, "root.a")
     with collector(server, acknowledged) as next_point:
         next_point()
         server.sql("FLUSH")
@@ -85,3 +90,4 @@ def test_a_rescue_loses_nothing_if_a_collector_reaches_the_empty_node_first(serv
         assert "with --merge" in server.refusal(*restore)
         server.run(*restore, "--merge")
     assert acknowledged.items() <= points_of(server).items()
+    followers.check(may_adopt=True)

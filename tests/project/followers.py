@@ -1,9 +1,20 @@
-"""Continuous queries and a pipe with `--deletes`, which run beside a piece of advice."""
+"""A continuous query and a pipe with `--deletes`, which run beside a piece of advice."""
+
+from collections import Counter
+from contextlib import contextmanager
+from unittest.mock import patch
 
 from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.sender import PipeSender
+from iotdb_cluster.client.session import Session
+from iotdb_cluster.cluster.controllers.retention import continuous_queries
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+from tests.nodes.rig import wait_for
+
+HOUR_MS = 3_600_000
+CENTRE = "root.centre"
+COUNTS = "root.counts"
 
 
 def send_once(address, name, source, target, *, may_adopt=False):
@@ -20,3 +31,47 @@ def send_once(address, name, source, target, *, may_adopt=False):
         finally:
             sender.end(None)
     return sender.pipe.losses
+
+
+def points_below(session, database):
+    """The value of each series and time. The paths lack the database."""
+    points = {}
+    for path, *_ in list(session.query(f"SHOW TIMESERIES {database}.**")):
+        device, _, name = path.rpartition(".")
+        series = path.removeprefix(f"{database}.")
+        points |= {(series, time): value for time, value in session.query(f"SELECT {name} FROM {device}")}
+    return points
+
+
+@contextmanager
+def quick_queries():
+    """Nodes in this process look for changes more often than once a second."""
+    with patch.object(continuous_queries, "CHECK_MS", 50):
+        yield
+
+
+class Followers:
+    """A query counts the points of a database for each hour, and a pipe copies them. Both have caught up at first."""
+
+    def __init__(self, node, source):
+        self._node = node
+        self._source = source
+        with self._session() as session:
+            session.execute(
+                f"CREATE CQ counts BEGIN SELECT count(**) INTO {COUNTS}.::(::) FROM {source} GROUP BY(1h) END"
+            )
+        self.check()
+
+    def check(self, *, gone=None, may_adopt=False):
+        """Both must have all points of the database, and those that are `gone` there. No collector may write."""
+        with quick_queries(), self._session() as session:
+            expected = points_below(session, self._source) | (gone or {})
+            counts = Counter((series, time - time % HOUR_MS) for series, time in expected)
+            address = self._node.client_address
+            assert () == send_once(address, "copy", self._source, CENTRE, may_adopt=may_adopt)
+            assert expected == points_below(session, CENTRE)
+            wait_for(lambda: counts == points_below(session, COUNTS), "the query has counted all points")
+            assert [] == list(session.query("SHOW CQ LOSSES"))
+
+    def _session(self):
+        return Session([self._node.client_address], dialect="current")

@@ -2,14 +2,16 @@
 
 import json
 import re
+from functools import partial
 
 import pytest
 from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from tests.nodes.rig import CALM, new_nodes, one_node, running, wait_until_settled
+from tests.nodes.rig import CALM, new_nodes, one_node, running, wait_for, wait_until_settled
 from tests.project.collector import Collector
+from tests.project.followers import CENTRE, HOUR_MS, points_below, quick_queries, send_once
 from tests.project.pages import FENCED, PROJECT, Reader, examples_of
 from tests.project.tagged_examples import tagged_examples
 
@@ -34,7 +36,7 @@ def steps():
         end = block.end()
 
 
-def follow_the_page(session, collector):
+def follow_the_page(session, collector, send):
     for prose, statements in steps():
         for sentence, values in INSTRUCTIONS.items():
             if sentence in prose:
@@ -44,10 +46,17 @@ def follow_the_page(session, collector):
             if statement.startswith("EXPLAIN CHANGES"):
                 assert {(0, 0)} == {row[2:] for row in rows}, statement
             collector.wait_for_a_row()
+        if "DELETE FROM" in statements[0] or "* 10" in statements[0]:
+            send()
         if statements[0].startswith("CREATE DATABASE"):
             # Somebody who begins again must not overwrite the saved copy.
             with pytest.raises(RequestError, match="already"):
                 session.execute(statements[0])
+
+
+def last_values(points):
+    """What the query of the page must store for these points."""
+    return {(series, time - time % HOUR_MS): points[series, time] for series, time in sorted(points)}
 
 
 def labels_of(session, device):
@@ -59,23 +68,35 @@ def labels_of(session, device):
 @pytest.mark.slow
 @pytest.mark.parametrize("node_count", [1, 3])
 def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
-    with running(new_nodes(tmp_path, node_count, replica_num=min(node_count, 2), **CALM)) as nodes:
+    with running(new_nodes(tmp_path, node_count, replica_num=min(node_count, 2), **CALM)) as nodes, quick_queries():
         wait_until_settled(nodes)
         with Session([nodes[0].client_address], dialect="current", time_zone="UTC") as session:
             session.execute(f"CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM={node_count}")
-            session.execute_batch(["SET TTL TO root.plant INF", "SET TTL TO root.** 1d"])
+            session.execute_batch(
+                [f"SET TTL TO {database} INF" for database in ("root.plant", "root.hourly.**", f"{CENTRE}.**")]
+            )
+            session.execute("SET TTL TO root.** 1d")
             session.execute_batch(examples_of(PAGE)[0].code.splitlines())
             labels = labels_of(session, OLD)
+            send = partial(send_once, nodes[0].client_address, "copy", "root.plant", CENTRE)
+            send()
+            history = points_below(session, "root.plant")
+            wait_for(lambda: last_values(history) == points_below(session, "root.hourly"), "the results are there")
             collector = Collector(OLD, {"bar": "4.5", "running": "1"})
             with collector.running(nodes[-1]), capture_logs() as logs:
-                follow_the_page(session, collector)
+                follow_the_page(session, collector, send)
 
             pressures = {MARCH_1: 3.5, MARCH_5: 2.5} | dict.fromkeys(collector.times["bar"], 4.5)
             states = {MARCH_1: True, MARCH_5: False, MARCH_6: True} | dict.fromkeys(collector.times["running"], True)
             assert list(pressures.items()) == list(session.query(f"SELECT bar FROM {NEW}"))
             assert list(states.items()) == list(session.query(f"SELECT running FROM {NEW}"))
             assert labels == labels_of(session, NEW)
-            assert [NEW] == [row[0] for row in session.query("SHOW DEVICES")]
+            assert [NEW] == [row[0] for row in session.query("SHOW DEVICES root.plant.**")]
+
+            points = points_below(session, "root.plant")
+            wait_for(lambda: last_values(points) == points_below(session, "root.hourly"), "the results have followed")
+            assert () == send()
+            assert history | points == points_below(session, CENTRE)
 
     (tmp_path / "journal").write_text("\n".join(json.dumps(line, default=str) for line in logs))
     (search,) = tagged_examples(PAGE, "audit")

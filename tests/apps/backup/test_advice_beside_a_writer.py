@@ -1,4 +1,4 @@
-"""Advice to move, replace or delete something costs no point of a collector that keeps writing."""
+"""Advice to move, replace or delete something costs no point of a collector that keeps writing, and no derived data."""
 
 import re
 import time
@@ -9,6 +9,7 @@ from iotdb_cluster.errors import RequestError
 from tests.apps.backup.conftest import command
 from tests.apps.backup.published import in_duckdb
 from tests.project.collector import FIRST_TIME, Collector
+from tests.project.followers import Followers, quick_queries
 from tests.project.pages import PROJECT
 from tests.project.tagged_examples import tagged_examples
 
@@ -16,6 +17,12 @@ pytestmark = pytest.mark.slow
 
 DESTRUCTIVE = re.compile(r"\b(delete|drop|remove)\b", re.IGNORECASE)
 TANK = "root.plant.tank"
+
+
+@pytest.fixture(autouse=True)
+def with_quick_queries():
+    with quick_queries():
+        yield
 
 
 def levels(server, device=TANK):
@@ -26,6 +33,7 @@ def test_an_import_of_decimals_into_whole_numbers(server, tmp_path):
     server.sql(f"CREATE TIMESERIES {TANK}.level INT64 ATTRIBUTES(unit=cm)")
     file = tmp_path / "levels.csv"
     file.write_text(f"Time,{TANK}.level\n1700000000000,7.5\n")
+    followers = Followers(server.node, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         advice = server.refusal("import", file)
@@ -35,6 +43,7 @@ def test_an_import_of_decimals_into_whole_numbers(server, tmp_path):
         collector.wait_for_a_row()
     assert {1700000000000: 7.5} | dict.fromkeys(collector.times["level"], 9) == levels(server)
     assert '{"unit":"cm"}' in server.sql(f"SHOW TIMESERIES {TANK}.level")[0]
+    followers.check()
 
 
 @pytest.mark.parametrize("options", [[], ["--merge"]])
@@ -42,6 +51,7 @@ def test_a_restore_of_a_series_that_has_another_type_now(server, tmp_path, optio
     server.sql(f"INSERT INTO {TANK}(time, level) VALUES (1, 'full')")
     server.run("backup", tmp_path / "backup")
     server.sql(f"DELETE TIMESERIES {TANK}.level")
+    followers = Followers(server.node, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         advice = server.refusal("restore", tmp_path / "backup", *options)
@@ -51,6 +61,7 @@ def test_a_restore_of_a_series_that_has_another_type_now(server, tmp_path, optio
         collector.wait_for_a_row()
     assert {1: "full"} == levels(server, "root.plant_old.tank")
     assert dict.fromkeys(collector.times["level"], 9) == levels(server)
+    followers.check()
 
 
 def test_creating_a_database_again_keeps_its_points_and_labels(server):
@@ -61,6 +72,7 @@ def test_creating_a_database_again_keeps_its_points_and_labels(server):
         f"INSERT INTO {TANK}(time, level) VALUES (1, 7)",
     )
     series = sorted(server.sql("SHOW TIMESERIES root.plant.**"))
+    followers = Followers(server.node, "root.plant")
     assert {(0, 0)} == {row[2:] for row in server.sql(*save.code.splitlines())}
     server.sql(*create.code.splitlines())
     collector = Collector(TANK, {"level": "9"})
@@ -68,12 +80,14 @@ def test_creating_a_database_again_keeps_its_points_and_labels(server):
         assert {(0, 0)} == {row[2:] for row in server.sql(*restore.code.splitlines())}
     assert {1: 7} | dict.fromkeys(collector.times["level"], 9) == levels(server)
     assert series == sorted(server.sql("SHOW TIMESERIES root.plant.**"))
+    followers.check(may_adopt=True)
 
 
 @pytest.mark.parametrize("is_only_copy", [False, True])
 def test_a_damaged_file_of_a_backup(server, tmp_path, is_only_copy):
     dest = tmp_path / "backup"
-    server.sql("INSERT INTO root.old.tank(time, level) VALUES (1, 7)")
+    server.sql("INSERT INTO root.old.tank(time, level) VALUES (1, 7)", "CREATE DATABASE root.plant")
+    followers = Followers(server.node, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         server.run("backup", dest)
@@ -96,6 +110,7 @@ def test_a_damaged_file_of_a_backup(server, tmp_path, is_only_copy):
     server.run("restore", dest, "--database", "root.plant", "--as", "root.second")
     assert {1: 7} == levels(server, "root.first.tank")
     assert acknowledged <= levels(server, "root.second.tank").keys()
+    followers.check()
 
 
 def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
@@ -104,6 +119,7 @@ def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
     advised = re.search("`iotdb-cluster (.*?)`", refusal.value.message)[1]
     words = [tmp_path / "archive" if word == "DIRECTORY" else word for word in advised.split()]
     server.sql(f"INSERT INTO {TANK}(time, level) VALUES (1, 7)")
+    followers = Followers(server.node, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         server.run(*words)
@@ -114,11 +130,13 @@ def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
     collected = dict.fromkeys(collector.times["level"], 9)
     assert collected == levels(server)
     assert {1: 7} | collected == dict(in_duckdb(tmp_path / "archive" / "root.plant", "epoch_ms(time), level"))
+    followers.check(gone={("tank.level", 1): 7})
 
 
 def test_an_export_that_is_repeated_after_the_delete_keeps_the_only_copy(server, tmp_path):
     export = ("export", f"SELECT level FROM {TANK} WHERE time < {FIRST_TIME}", tmp_path / "old.parquet")
     server.sql(f"INSERT INTO {TANK}(time, level) VALUES ({FIRST_TIME - 1}, 7)")
+    followers = Followers(server.node, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         server.run(*export, "--no-replace")
@@ -128,4 +146,5 @@ def test_an_export_that_is_repeated_after_the_delete_keeps_the_only_copy(server,
         assert (0, "0 rows\n") == (repeated.status, repeated.out)
         server.run("import", re.search("was kept as (.*)", repeated.err)[1])
     assert {FIRST_TIME - 1: 7} | dict.fromkeys(collector.times["level"], 9) == levels(server)
+    followers.check()
     assert "1 row" in server.run(*export), "a nightly script still replaces its file"

@@ -13,7 +13,7 @@ from tests.client.reports import healthy
 
 def message_for(*spaces):
     report = healthy(1, disk_free_bytes=MIB, disk_reserve_bytes=9 * MIB, waiting_space=summed_by_wait(spaces))
-    (finding,) = space_checks.full(SimpleNamespace(reports={1: Report.from_json(report.to_json())}))
+    (finding,) = space_checks.full(SimpleNamespace(reports={1: Report.from_json(report.to_json())}, newest=report))
     return finding.message
 
 
@@ -35,4 +35,4 @@ def test_it_does_not_advise_deleting_while_space_waits(spaces, words):
 
 @pytest.mark.parametrize("spaces", [[], [WaitingSpace(Wait.SCATTERED, MIB)], [WaitingSpace(Wait.TURN)]])
 def test_otherwise_it_advises_a_backup_before_any_deletion(spaces):
-    assert "back up to another disk, and then delete old points" in message_for(*spaces)
+    assert "back up to another disk, and then set a shorter TTL" in message_for(*spaces)

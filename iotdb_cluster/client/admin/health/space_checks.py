@@ -3,31 +3,35 @@
 from collections.abc import Iterator
 from math import ceil
 
-from iotdb_cluster.client.admin.health.problem import Finding, about_node
+from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.disk import Wait, WaitingSpace, low_disk_bytes
 from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.sizes import MIB
 
 _REMEDY = (
-    "Make room: remove other files, or enlarge the disk. Or back up to another disk, and then delete old points or set "
-    'a TTL (docs/operate.md, "A full disk").'
+    "Make room: remove other files, or enlarge the disk. Or back up to another disk, and then set a shorter TTL for "
+    'the raw points (docs/operate.md, "A full disk").'
 )
+_NOTABLE_DELAY_MS = 3_600_000
+"""If expiry is less far behind the clock, a TTL frees about as much as its author expects."""
 
 
 def full(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if report.is_disk_full:
-            yield about_node(report.node, f"takes no writes, because its disk is full: {_room(report)}")
+            yield about_node(report.node, f"takes no writes, because its disk is full: {_room(report, survey)}")
 
 
 def low(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
         if not report.is_disk_full and report.disk_free_bytes < low_disk_bytes(report.disk_reserve_bytes):
-            yield about_node(report.node, f"will soon take no writes, because its disk is filling up: {_room(report)}")
+            yield about_node(
+                report.node, f"will soon take no writes, because its disk is filling up: {_room(report, survey)}"
+            )
 
 
-def _room(report: Report) -> str:
+def _room(report: Report, survey: Survey) -> str:
     ballast = f" ({report.ballast_bytes // MIB} MB of them in its ballast file)" if report.ballast_bytes else ""
     free = f"{report.disk_free_bytes // MIB} MB are free{ballast}"
     sentences = [f"{free}, and disk_reserve_mb is {report.disk_reserve_bytes // MIB}."]
@@ -36,8 +40,26 @@ def _room(report: Report) -> str:
     sentences += map(_waiting, report.waiting_space)
     # Nobody should delete more while it is unknown what the last deletion has gained.
     is_pending = any(_is_pending(space) for space in report.waiting_space)
-    sentences.append("Delete no more until that is done." if is_pending else _REMEDY)
+    sentences += ["Delete no more until that is done."] if is_pending else _remedy(survey.newest)
     return " ".join(sentences)
+
+
+def _remedy(cluster: Report) -> Iterator[str]:
+    """A TTL is the only way to free space that neither continuous queries nor pipes follow."""
+    yield _REMEDY
+    if cluster.clock.ahead_ms > _NOTABLE_DELAY_MS:
+        delay = duration_text(cluster.clock.ahead_ms / 1_000)
+        yield f"Expiry is {delay} behind the clock. If the clock is right, run ACCEPT CLOCK, too."
+    if any(not query.is_dropped for query in cluster.continuous_queries):
+        yield (
+            "A DELETE would also remove results of continuous queries. Expiry no longer waits for these, so keep the "
+            "points from ComputedUntil on (SHOW CQS)."
+        )
+    if any(not pipe.is_incoming for pipe in cluster.pipes):
+        yield (
+            "A pipe with --deletes would carry a DELETE to its centre. Expiry no longer waits for pipes, so keep the "
+            "points from OldestPending on (SHOW PIPES DETAILS)."
+        )
 
 
 def _is_pending(space: WaitingSpace) -> bool:
