@@ -9,6 +9,7 @@ from iotdb_cluster.client.interactive.confirmations import confirmation_for
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests.into import changes
+from iotdb_cluster.server.requests.statements.series import SeriesStatements
 from iotdb_cluster.types.identity import address_text
 from tests.nodes.current_client import current_session
 from tests.nodes.rig import one_node
@@ -161,6 +162,19 @@ def test_like_creates_missing_series_and_labels_existing_ones(root, db):
 def test_like_refuses_paths_that_do_not_fit(root, db, target, source, error):
     with pytest.raises(RequestError, match=error):
         root.execute(f"ALTER TIMESERIES {db}.{target} UPSERT LIKE {db}.{source}")
+
+
+def test_like_labels_a_target_that_a_collector_or_a_query_creates_at_the_same_moment(node, root, db, monkeypatch):
+    create = SeriesStatements.create
+
+    async def after_a_write(statements, statement):
+        with Session([node.client_address], dialect="current") as collector:
+            collector.execute(f"INSERT INTO {db}.new(time, v) VALUES (1, 1)")
+        await create(statements, statement)
+
+    monkeypatch.setattr(SeriesStatements, "create", after_a_write)
+    root.execute(f"ALTER TIMESERIES {db}.new.v UPSERT LIKE {db}.a.v")
+    assert [(1, 1.0)] == list(root.query(f"SELECT speed FROM {db}.new"))
 
 
 def test_like_needs_rights_on_both_sides(root, limited, db):

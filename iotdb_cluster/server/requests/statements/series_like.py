@@ -1,8 +1,10 @@
 """Executes ALTER TIMESERIES ... UPSERT LIKE, which carries the alias, tags and attributes over to other series."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
-from iotdb_cluster.errors import PathNotFound
+from iotdb_cluster.errors import PathNotFound, RequestError, StatusCode
+from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.statements.series import SeriesStatements
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import statements as sql
@@ -22,9 +24,23 @@ async def upsert_like(update: UpdateContext, statement: sql.UpsertLike) -> None:
         labels = _labels_of(source.schema)
         series = SeriesStatements(replace(update, deadline=update.node.context.write_deadline()))
         if path not in existing:
-            await series.create(sql.CreateTimeseries(_copy_of(source.schema, path)))
-        elif not set(labels) <= set(existing[path].props):
+            try:
+                await series.create(sql.CreateTimeseries(_copy_of(source.schema, path)))
+                continue
+            except RequestError as error:
+                # A collector or a continuous query may have created the target meanwhile.
+                if error.code is not StatusCode.PATH_ALREADY_EXIST_ERROR:
+                    raise
+                existing |= {known.path: known.schema for known in await _look_up_again(update, path)}
+                if path not in existing:
+                    raise
+        if not set(labels) <= set(existing[path].props):
             await series.alter(sql.AlterTimeseries(path, sql.Alteration.UPSERT, labels))
+
+
+async def _look_up_again(update: UpdateContext, path: str) -> Sequence[KnownSeries]:
+    await update.finder.members.catch_up_again()
+    return (await update.finder.named([path]))[path]
 
 
 def _target_of(source_path: str, statement: sql.UpsertLike) -> str:
