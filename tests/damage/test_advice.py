@@ -15,7 +15,7 @@ from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.damage.history import points_of
 from tests.nodes.rig import wait_for
-from tests.project.followers import Followers
+from tests.project.followers import COUNTS, Followers
 
 pytestmark = pytest.mark.slow
 
@@ -90,4 +90,7 @@ def test_a_rescue_loses_nothing_if_a_collector_reaches_the_empty_node_first(serv
         assert "with --merge" in server.refusal(*restore)
         server.run(*restore, "--merge")
     assert acknowledged.items() <= points_of(server).items()
+    assert (f"{COUNTS}.d.s", 0) in points_of(server)
+    # A merge brings the results, but no continuous query.
+    followers.create_query()
     followers.check(may_adopt=True)

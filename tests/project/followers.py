@@ -56,11 +56,14 @@ class Followers:
     def __init__(self, node, source):
         self._node = node
         self._source = source
+        self.create_query()
+        self.check()
+
+    def create_query(self):
         with self._session() as session:
             session.execute(
-                f"CREATE CQ counts BEGIN SELECT count(**) INTO {COUNTS}.::(::) FROM {source} GROUP BY(1h) END"
+                f"CREATE CQ counts BEGIN SELECT count(**) INTO {COUNTS}.::(::) FROM {self._source} GROUP BY(1h) END"
             )
-        self.check()
 
     def check(self, *, gone=None, may_adopt=False):
         """Both must have all points of the database, and those that are `gone` there. No collector may write."""
@@ -68,6 +71,9 @@ class Followers:
             expected = points_below(session, self._source) | (gone or {})
             counts = Counter((series, time - time % HOUR_MS) for series, time in expected)
             address = self._node.client_address
+            if may_adopt:
+                # This cluster is the centre, too. What is left of the former pipe there would block its name.
+                session.execute("DROP PIPE IF EXISTS copy")
             assert () == send_once(address, "copy", self._source, CENTRE, may_adopt=may_adopt)
             assert expected == points_below(session, CENTRE)
             wait_for(lambda: counts == points_below(session, COUNTS), "the query has counted all points")

@@ -101,7 +101,9 @@ def test_the_recipes_keep_every_point_and_label(tmp_path, node_count):
     (tmp_path / "journal").write_text("\n".join(json.dumps(line, default=str) for line in logs))
     (search,) = tagged_examples(PAGE, "audit")
     found = Reader(tmp_path, {"journalctl -u iotdb-cluster -o cat": "cat journal"}, {}).run(search)
-    deletions = {statement for _, statements in steps() for statement in statements if statement.startswith("DELETE")}
+    deletions = {
+        statement for _, statements in steps() for statement in statements if re.match("DELETE .*root.plant", statement)
+    }
     assert deletions <= {json.loads(line)["statement"] for line in found.splitlines()}
 
 

@@ -165,3 +165,20 @@ def test_the_advice_for_a_full_disk_frees_raw_points_and_touches_neither_results
     after = plant.results()
     assert all(points.items() <= after[path].items() for path, points in results.items())
     assert (centre, [], []) == (plant.centre.content(), edge.losses(), edge.rows("SHOW CQ LOSSES"))
+
+
+def test_a_delete_over_years_reaches_both_tiers_and_the_centre_but_not_the_results_of_expired_points():
+    """Elsewhere, such a DELETE has left results of the longer windows behind, or removed those of expired points."""
+    plant = Plant("sum(**) {}", "sum(**)", days=4)
+    edge = plant.edge
+    first_kept = plant.today - 2 * DAY_MS
+    edge.expire_before("root.plant", first_kept - 10 * MINUTE_MS)
+    plant.come_to_rest()
+    results = plant.results()
+    centre = plant.centre.content()
+
+    edge.sql("DELETE FROM root.plant.** WHERE time > now() - 2y")
+    plant.come_to_rest()
+    for path, points in results.items():
+        assert {time: total for time, total in points.items() if time < first_kept} == plant.results()[path]
+    assert {key: value for key, value in centre.items() if key[1] < first_kept} == plant.centre.content()
