@@ -119,6 +119,9 @@ class Feature(Enum):
 
     RECORDED_ZONES = FORMAT_8, "continuous queries that record the rules of their time zone"
 
+    DEFERRED_WINDOWS = FORMAT_8, "results of continuous queries that wait until the clock is trusted"
+    NEGATIVE_TOTALS = FORMAT_8, "notices of negative totals that may have restarted"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -13,6 +13,7 @@ from tests.sim.cluster.two_sites import TwoSites
 pytestmark = pytest.mark.slow
 
 HOURLY = "CREATE CQ hourly BEGIN SELECT sum(s) INTO root.hourly.d(s) FROM root.raw.d GROUP BY(1h) END"
+FILLED = "CREATE CQ filled BEGIN SELECT sum(s) INTO root.filled.d(s) FROM root.raw.d GROUP BY(1h) FILL(0) END"
 
 
 @pytest.mark.parametrize("nodes", [1, 3])
@@ -53,6 +54,28 @@ def test_a_station_that_is_off_at_night_and_on_weekends_expires_points_without_a
         assert [] == scene.warnings()
     # 18 days have passed. Expiry has not caught up with the last four nights.
     assert DAYS - 15 == scene.count
+
+
+def test_a_machine_that_sleeps_over_a_weekend_is_treated_like_one_that_was_off():
+    scene = ClockScene()
+    scene.set_error(64 * HOUR_MS)
+    assert (DAYS, []) == (scene.count, scene.warnings())
+    scene.sql("DELETE FROM root.raw.d.s WHERE time > now() - 10m AND time <= now()")
+
+
+@pytest.mark.parametrize("is_flushed", [False, True])
+@pytest.mark.parametrize(
+    ("rule", "warnings"),
+    [("root.other 1d", []), ("root.raw INF", []), ("root.raw 50d", []), ("root.raw.d 40d", ["clock_jumped"])],
+)
+def test_a_long_shutdown_causes_a_warning_only_if_points_are_at_stake(rule, warnings, is_flushed):
+    scene = ClockScene(has_ttl=False)
+    scene.sql("CREATE DATABASE root.other")
+    scene.sql(f"SET TTL TO {rule}")
+    if is_flushed:
+        scene.sql("FLUSH")
+    scene.set_error(16 * DAY_MS)
+    assert warnings == scene.warnings()
 
 
 def test_a_board_that_boots_in_1970_expires_points_as_soon_as_its_clock_is_set():
@@ -126,6 +149,14 @@ def test_a_delete_with_now_is_refused_while_the_clock_is_in_doubt(years, conditi
     assert DAYS - 1 == scene.count
 
 
+@pytest.mark.parametrize(("years", "condition"), [(10, "time > now() - 10m"), (-50, "time < now() - 10m")])
+def test_a_delete_with_now_is_accepted_if_the_wrong_clock_can_only_make_it_delete_less(years, condition):
+    scene = ClockScene(has_ttl=False)
+    scene.set_error(years * YEAR_MS)
+    scene.sql(f"DELETE FROM root.raw.d.s WHERE {condition}")
+    assert DAYS == scene.count
+
+
 @pytest.mark.parametrize("side", ["edge", "centre"])
 @pytest.mark.parametrize("years", [10, -50])
 def test_a_pipe_sends_every_point_while_the_clock_of_one_side_is_wrong(side, years):
@@ -159,7 +190,9 @@ def play_wrong_clocks(seed):
     random = Random(seed)
     scene = ClockScene(random.choice([1, 3]), seed=f"clocks/{seed}")
     scene.sql(HOURLY)
+    scene.sql(FILLED)
     scene.sql("SET TTL TO root.hourly.** 1y")
+    first_hour = scene.now - scene.now % HOUR_MS
     for _ in range(4):
         for _ in range(random.randint(1, 2)):
             error_ms = random.choice([10 * YEAR_MS, 40 * DAY_MS, 2 * DAY_MS, -DAY_MS, -scene.true_ms])
@@ -174,11 +207,15 @@ def play_wrong_clocks(seed):
         scene.set_error(0)
         living = {time for time in scene.written["d"] if time >= scene.now - DAYS * DAY_MS}
         assert living <= scene.points("root.raw.d").keys(), "points have expired early"
+        assert max(scene.points("root.filled.d")) < scene.now, "a result lies in the future"
         scene.switch_off(random.choice([0, 16]))
     scene.run_hours(48)
     scene.come_to_rest()
     assert scene.now - DAYS * DAY_MS <= min(scene.points("root.raw.d")) + 60_000
     assert scene.sums("d", HOUR_MS) == scene.points("root.hourly.d")
+    filled = scene.points("root.filled.d")
+    assert set(range(first_hour, scene.now - HOUR_MS, HOUR_MS)) <= filled.keys()
+    assert scene.sums("d", HOUR_MS) == {time: total for time, total in filled.items() if total}
     assert ([], []) == (scene.problems(), scene.warnings())
 
 
@@ -188,6 +225,6 @@ def test_random_wrong_clocks_cost_no_point_and_no_result(seed):
 
 
 def test_the_random_faults_find_a_cluster_that_trusts_each_reading():
-    trusting = patch.object(TimeBase, "after", lambda base, running_ms, clock_ms, **_: TimeBase.trusting(clock_ms))
+    trusting = patch.object(TimeBase, "after", lambda base, running_ms, clock_ms: TimeBase.trusting(clock_ms))
     with trusting, pytest.raises(AssertionError, match=r"expired early|keeps points"):
         play_wrong_clocks(1)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.types.formats import FORMAT_6
+from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7
 from tests.random_sql.weighted_oracle import DAY
 from tests.sim.cluster.query_scene import QueryScene
 
@@ -65,6 +65,20 @@ def test_daily_restarts_and_leaps_are_listed_without_an_alarm_until_the_query_is
     assert ([], 0) == (scene.problems(), scene.rows("SHOW CQS")[0][-1])
     scene.sql("DROP CQ used")
     assert [] == scene.reasons()
+
+
+@pytest.mark.parametrize(
+    ("call", "old_format", "rise", "is_listed"),
+    [("increase(s)", None, 0, True), ("increase(s)", FORMAT_7, 0, False), ("-increase(-s)", None, -1_170, False)],
+)
+def test_a_negative_total_that_restarts_is_listed_with_its_remedy(call, old_format, rise, is_listed):
+    scene = MeterScene(3 if old_format else 1, old_format=old_format)
+    scene.read({-3: -20, -2: -20})
+    scene.read({-3: -1_170, -2: -1_170}, at_ms=DAY // 2)
+    scene.sql(statement(call))
+    assert rise == scene.rises().get(-2, 0)
+    assert is_listed == any("use -increase(-s)" in reason for reason in scene.reasons())
+    assert [] == scene.problems()
 
 
 def test_a_short_ttl_waits_for_the_history_and_then_neither_waits_nor_warns():

@@ -5,6 +5,7 @@ Each round writes new points, overwrites some of the round before it, and delete
 
 import subprocess
 import sys
+from time import sleep
 
 import numpy as np
 
@@ -248,6 +249,23 @@ def widenings_of_format_7(session, turn):
     session.insert_row(f"root.widened.d{turn - 1}", turn - 1, names, [0.5, 1.5, 0.1])
 
 
+def negative_totals_of_format_8(session, turn):
+    """A continuous query lists the notice of a negative total. It runs once for 1970, and next in the year 2068."""
+    if turn > 1:
+        return
+    session.insert_tablet("root.feed_in.d", ["kwh"], ["DOUBLE"], [1_000, 2_000, 3_000], [[-20.0, -1_170.0, -20.0]])
+    session.execute(
+        "CREATE CQ fed RESAMPLE EVERY 18000d BOUNDARY 0 "
+        "BEGIN SELECT increase(kwh) INTO root.db6.fed(kwh) FROM root.feed_in.d GROUP BY(24h) END"
+    )
+    for _ in range(600):
+        (computed_until,) = [row[3] for row in session.query("SHOW CQS") if row[0] == "fed"]
+        if computed_until is not None and computed_until > "2019":
+            break
+        sleep(0.1)
+    assert "negative total" in str(list(session.query("SHOW CQ LOSSES")))
+
+
 def sparse_blocks_of_format_8(session, turn):
     """Rows with one value each, of all types. The second call has integers that the leader converts."""
     from iotdb_cluster.client.tables.mixed_rows import DeviceColumns
@@ -289,3 +307,4 @@ if __name__ == "__main__":
                 widenings_of_format_7(session, turn)
             if number >= 8:
                 sparse_blocks_of_format_8(session, turn)
+                negative_totals_of_format_8(session, turn)

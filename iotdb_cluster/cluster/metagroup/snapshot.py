@@ -46,6 +46,7 @@ BACKUPS_SECTION = "backups"
 CONTINUOUS_QUERIES_SECTION = "continuous queries"
 QUERY_UPKEEP_SECTION = "continuous query upkeep"
 EXPIRY_PAUSES_SECTION = "expiry pauses"
+DEFERRED_WINDOWS_SECTION = "deferred windows"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 UNKNOWN_DATABASES_SECTION = "unknown databases"
@@ -97,6 +98,7 @@ def encode_state(state: MetaState) -> bytes:
         CONTINUOUS_QUERIES_SECTION: state.continuous_queries.encode_rules(),
         QUERY_UPKEEP_SECTION: state.continuous_queries.encode_upkeep(),
         EXPIRY_PAUSES_SECTION: state.continuous_queries.encode_pauses(),
+        DEFERRED_WINDOWS_SECTION: state.continuous_queries.encode_deferrals(),
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
@@ -157,6 +159,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_upkeep, name, data))
     if name == EXPIRY_PAUSES_SECTION:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_pauses, name, data))
+    if name == DEFERRED_WINDOWS_SECTION:
+        return replace(state, continuous_queries=read_all(state.continuous_queries.with_deferrals, name, data))
     if name == PLACEMENT_SECTION and state.roster is not None:
         table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
         return replace(state, roster=replace(state.roster, table=table), placement=placement)

@@ -31,6 +31,7 @@ from iotdb_cluster.cluster.metagroup.databases.unknown_databases import (
     unknown_database_text,
 )
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries, PlanOutdated
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryAdded,
     ContinuousQueryAdvanced,
@@ -383,6 +384,8 @@ class MetaState:
             case ContinuousQueryDropped():
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ContinuousQueryAdvanced():
+                if change.deferred_from != NOTHING_DEFERRED:
+                    self.require(Feature.DEFERRED_WINDOWS)
                 if change.notes is not None:
                     self.require(Feature.QUERY_UPKEEP)
                 return replace(self, continuous_queries=self.continuous_queries.after(change))

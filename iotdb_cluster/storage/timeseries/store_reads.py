@@ -12,7 +12,7 @@ from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
-from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
+from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
@@ -79,6 +79,16 @@ class StoreReads:
             return found.expired != NOTHING_DELETED
         # An unnecessary entry costs less than a search in memory.
         return found.has_points(until)
+
+    def spans_times(self, database: str, first: int, last: int) -> bool:
+        """True if the times of a file or a block in memory reach into this range. Deleted points may count."""
+        with self._state.lock:
+            found = self._state.databases.get(database) or Database(database)
+            ranges = [(file.min_time, file.max_time) for file, _ in found.files]
+            parts = [*found.frozen.open_parts(), *found.active.open_parts()]
+        blocks = [part.as_block() if isinstance(part, WaitingRows) else part for part in parts]
+        ranges += [(block.index.min_time, block.index.max_time) for block in blocks]
+        return any(least <= last and first <= greatest for least, greatest in ranges)
 
     def size_of(self, database: str) -> tuple[list[int], int]:
         """The bytes of a database in files, by bucket, and the number of its points in memory."""

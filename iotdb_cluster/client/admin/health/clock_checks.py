@@ -9,7 +9,8 @@ from iotdb_cluster.types.datetimes import utc_text
 
 def jumped(survey: Survey) -> Iterator[Finding]:
     clock = survey.newest.clock
-    if not clock.has_unusual_jump:
+    # Each node knows only whether its own replicas have points at stake.
+    if clock.ahead_ms <= 0 or not any(report.clock.has_unusual_jump for report in survey.reports.values()):
         return
     if clock.ignored_for_ms:
         effect = f"ignores that for {duration_text(clock.ignored_for_ms / 1_000)} more, and then catches up gradually"

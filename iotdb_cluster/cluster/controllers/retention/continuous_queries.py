@@ -19,7 +19,7 @@ from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingW
 from iotdb_cluster.cluster.controllers.retention.query_zones import adoption_of_rules, has_older_rules
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
-from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED, ContinuousQuery
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ContinuousQueryAdvanced,
     PointsChanged,
@@ -33,7 +33,7 @@ from iotdb_cluster.errors import Fault, RequestError
 from iotdb_cluster.protocol.payloads.generations import of_generations
 from iotdb_cluster.protocol.payloads.moves import in_slots
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.backlog import ALL_TIMES, Span
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import TakeChangesPlan
@@ -53,7 +53,13 @@ class RunResult(NamedTuple):
     next_window: int
     warning: str = ""
     notes: RunNotes = RunNotes()
+    deferred_from: int = NOTHING_DEFERRED
+    """From this time on, the run has left out the results of empty windows, which may not have ended."""
+    trusted_until: int = ALL_TIMES.first
+    """The windows that begin before this time have ended. Points of the sources may confirm more than the clock."""
 
+
+_NO_RUN = RunResult(0)
 
 Compute = Callable[[ContinuousQuery, range], Awaitable[RunResult]]
 """Computes the first of some windows."""
@@ -164,7 +170,8 @@ class ContinuousQueryController:
             if step.error != query.error:
                 log.warning("continuous_query_failed", name=query.name, reason=step.error, exc_info=not is_expected)
         has_progress = query.backlog.after_step(step.until, takes=step.takes).taken != query.backlog.taken
-        if has_progress or step.error != query.error or (step.takes and query.backlog.waiting):
+        has_news = step.error != query.error or step.deferred_from != query.deferred_from
+        if has_progress or has_news or (step.takes and query.backlog.waiting):
             await self._group_client.one(META_GROUP, continuous_query_plan(step), self._context.write_deadline())
         return has_progress
 
@@ -184,7 +191,7 @@ class ContinuousQueryController:
         until = schedule.start_of(result.next_window)
         # New changes wait until nothing due is left. So a stream of late points cannot hold up the newest windows.
         takes = all(max(span.first, until) >= limit for span in taken if span.last >= until)
-        return self._step(query, until, result.warning, result.notes, takes=takes)
+        return self._step(query, until, result.warning, result, takes=takes)
 
     def _awaits_expired_results(self, query: ContinuousQuery) -> bool:
         """True while a query before this one writes results again that had expired. They would look lost until then."""
@@ -197,11 +204,26 @@ class ContinuousQueryController:
         )
 
     def _step(
-        self, query: ContinuousQuery, until: int, error: str, notes: RunNotes | None = None, *, takes: bool
+        self, query: ContinuousQuery, until: int, error: str, result: RunResult = _NO_RUN, *, takes: bool
     ) -> ContinuousQueryAdvanced:
-        state, notes = self._cluster.state, notes or RunNotes()
+        state, notes = self._cluster.state, result.notes
         if not supports(state.format, Feature.QUERY_UPKEEP):
             error = error or (_LOST_BEFORE_FORMAT_5 if notes.losses else "")
             return ContinuousQueryAdvanced(*query.step, until, takes, error)
         now = state.precision.from_ns(self._agreed_clock.estimate_ns())
-        return ContinuousQueryAdvanced(*query.step, until, takes, error, notes._replace(time=now))
+        released, still_deferred_from = self._release(query, result.trusted_until)
+        notes = notes._replace(time=now, gaps=(*notes.gaps, *released))
+        deferred_from = min(still_deferred_from, result.deferred_from)
+        return ContinuousQueryAdvanced(*query.step, until, takes, error, notes, deferred_from)
+
+    def _release(self, query: ContinuousQuery, trusted_until: int) -> tuple[list[Span], int]:
+        """Find the deferred windows that have certainly ended by now. Returns them, and the start of the others."""
+        if query.deferred_from == NOTHING_DEFERRED:
+            return [], NOTHING_DEFERRED
+        precision = self._cluster.state.precision
+        schedule = statement_of(query, precision).schedule
+        guarded_ns = without_jumps_ns(self._context, self._cluster, self._agreed_clock.estimate_ns())
+        until = max(trusted_until, schedule.start_of(schedule.due(precision.from_ns(guarded_ns))))
+        if until <= query.deferred_from:
+            return [], query.deferred_from
+        return [Span(query.deferred_from, until - 1)], until if until < query.never_computed_from else NOTHING_DEFERRED

@@ -15,6 +15,7 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.raft.events import Propose
@@ -70,6 +71,19 @@ def expire_plan(state: MetaState, database: str, expiry: Mapping[str, int]) -> E
 def has_ttl(state: MetaState, database: str) -> bool:
     """True if some devices of the database have a time to live that ends."""
     return bool(state.ttls) and max(expiry_in(database, expiry_of(state, 0)).values()) != LEAST_TIME
+
+
+def has_points_at_stake(state: MetaState, groups: DataGroups, base: TimeBase) -> bool:
+    """True if this node may have points that have expired by the clock, but not by the trusted time."""
+    by_clock = expiry_of(state, base.clock_ms * 1_000_000)
+    by_trusted_time = expiry_of(state, base.trusted_ms * 1_000_000)
+    for member in groups:
+        for database in member.store.databases():
+            for rule, last in expiry_in(database, by_clock).items():
+                first = expired_for(rule, by_trusted_time) + 1
+                if first <= last and member.store.spans_times(database, first, last):
+                    return True
+    return False
 
 
 def needs_guard(state: MetaState, database: str) -> bool:

@@ -79,7 +79,9 @@ class PendingWindows:
         """The start of the first window that is not computed, or has to be computed again."""
         schedule = self.schedule_of(query)
         # Windows that were computed while the clock was ahead do not count, because their points are yet to come.
-        return schedule.start_of(min(self._first_window(query, only_due=True), schedule.due(self._now)))
+        window = min(self._first_window(query, only_due=True), schedule.due(self._now))
+        deferred_from = min(each.deferred_from for each in (query, *self._queries.upstream_of(query)))
+        return schedule.start_of(min(window, schedule.window_at(min(deferred_from, self._now))))
 
     def is_behind(self, query: ContinuousQuery) -> bool:
         """True if a window that is due is still to be computed."""
@@ -105,10 +107,10 @@ class PendingWindows:
         return self._seconds_since(max(query.created, taken_at, schedule.due_at(window)))
 
     def _first_window(self, query: ContinuousQuery, *, only_due: bool) -> int:
-        """With `only_due`, a query before this one counts only if it is behind."""
+        """With `only_due`, deferred windows do not count, and a query before this one counts only if it is behind."""
         key = query.name, only_due
         if key not in self._firsts:
-            first = query.first_pending
+            first = query.first_pending if only_due else min(query.first_pending, query.deferred_from)
             for feeder in self._queries.feeders_of(query):
                 if not only_due or self.is_behind(feeder):
                     window = self._first_window(feeder, only_due=only_due)

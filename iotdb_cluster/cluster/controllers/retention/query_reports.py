@@ -19,6 +19,11 @@ _CAUSES = {
     LossCause.RESTART_ASSUMED: "notice: increase has assumed a restart of {}",
     LossCause.LEAP_NOT_COUNTED: "notice: increase has not counted a leap of {} across zero",
     LossCause.FIRST_READING: "notice: {} is new, or its earlier readings have expired and left no result",
+    LossCause.NO_RESTART_ASSUMED: (
+        "notice: increase has counted a large step of the negative total {} towards zero as a rise. If the meter "
+        "counts downwards and has restarted, the result is wrong: use -increase(-s). If it never restarts, "
+        "add 'restarts'='false'"
+    ),
     LossCause.OLD_ZONE_RULES: "its days began at another time than midnight, because the rules of {} were outdated",
 }
 

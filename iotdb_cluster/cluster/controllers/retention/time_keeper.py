@@ -18,8 +18,6 @@ from iotdb_cluster.types.precision import LEAST_TIME
 
 log = structlog.get_logger()
 
-START_MS = 15 * 60_000
-"""A jump so soon after the start counts as a time without power. A board without a battery waits for NTP that long."""
 REPLAY_WAIT_MS = 60_000
 """A data group without a majority must not hold up the expiry of the others for longer."""
 
@@ -37,8 +35,7 @@ class TimeKeeper:
         self._groups = groups
         self._group_client = group_client
         self._steps = StepWatch(context.clock)
-        self._started_at_ms = context.clock.now_ms()
-        self._due_at_ms = self._started_at_ms
+        self._due_at_ms = context.clock.now_ms()
         self._has_stored = False
         """Whether the last reading was for the meta log."""
         self._replay_deadline: Deadline | None = None
@@ -91,7 +88,7 @@ class TimeKeeper:
         now_ms = context.clock.now_ms()
         if known is None or (known.base.was_never_set and not cluster.state.ttls):
             known = KnownBase(TimeBase.trusting(self._last_expiry_ms(clock_ms)), now_ms)
-        base = known.at(now_ms, clock_ms, is_at_start=now_ms - self._started_at_ms < START_MS)
+        base = known.at(now_ms, clock_ms)
         if stored is None:
             cluster.unstored_time_base = KnownBase(base, now_ms)
         if stores:

@@ -1,6 +1,7 @@
 """The time that expiry trusts, and the jumps that it ignores (docs/internals/retention.md, "Guarded time").
 
-A cluster cannot tell a clock that is wrong at its start from a time without power. So both count as a jump.
+A cluster cannot tell a clock that is wrong at its start from a time without power, nor a step of the clock from a
+time asleep. So all of them count as a jump.
 """
 
 from dataclasses import dataclass, replace
@@ -26,10 +27,10 @@ Each jump shrinks by itself. So a station keeps up even if it is off for far lon
 """
 JUMPS_MAX_COUNT = 256
 
-USUAL_STEP_MS = DAY_MS
-"""A night in standby, or a corrected time zone, moves the clock by less."""
-USUAL_SHUTDOWN_MS = 7 * DAY_MS
-"""A machine that is off for nights and long weekends is off for less."""
+USUAL_STEP_BACK_MS = DAY_MS
+"""A corrected time zone sets the clock back by less."""
+USUAL_JUMP_MS = 7 * DAY_MS
+"""A machine that sleeps or is off for nights and long weekends misses less. To a node, both look like a jump."""
 
 
 class Jump(NamedTuple):
@@ -39,7 +40,6 @@ class Jump(NamedTuple):
     """The part that expiry has not caught up with."""
     age_ms: int = 0
     """The running time since the jump."""
-    is_at_start: bool = False
 
     @property
     def ignored_for_ms(self) -> int:
@@ -49,7 +49,7 @@ class Jump(NamedTuple):
     @property
     def is_unusual(self) -> bool:
         """True if somebody should look at the clock. Expiry treats all jumps alike."""
-        return self.length_ms > (USUAL_SHUTDOWN_MS if self.is_at_start else USUAL_STEP_MS)
+        return self.length_ms > USUAL_JUMP_MS
 
     def after(self, running_ms: int) -> "Jump":
         caught_up_ms = CATCH_UP_RATE * max(0, running_ms - self.ignored_for_ms)
@@ -92,7 +92,7 @@ class TimeBase:
 
     @property
     def is_far_behind(self) -> bool:
-        return self.ahead_ms < -USUAL_STEP_MS
+        return self.ahead_ms < -USUAL_STEP_BACK_MS
 
     @property
     def unusual_jumps(self) -> list[Jump]:
@@ -103,7 +103,7 @@ class TimeBase:
         """True if the clock is far behind, or if an unusual jump has not lasted a day yet."""
         return self.is_far_behind or any(jump.ignored_for_ms for jump in self.unusual_jumps)
 
-    def after(self, running_ms: int, clock_ms: int, *, is_at_start: bool = False) -> "TimeBase":
+    def after(self, running_ms: int, clock_ms: int) -> "TimeBase":
         """The base for a new reading of the clock, after so much more running time."""
         if clock_ms < self.trusted_ms - TOLERANCE_MS:
             # The jumps stay. Otherwise a board that boots in 1970 each morning would never let one last a day.
@@ -115,7 +115,7 @@ class TimeBase:
             lasting_ms = min(jump.length_ms, unexplained_ms)
             unexplained_ms -= lasting_ms
             jumps.append(jump._replace(length_ms=lasting_ms).after(running_ms))
-        jumps.append(Jump(unexplained_ms, is_at_start=is_at_start))
+        jumps.append(Jump(unexplained_ms))
         if self.was_never_set:
             # To catch up with decades gradually would take years, in which no point with a right time would expire.
             jumps = [jump for jump in jumps if jump.ignored_for_ms]
@@ -148,8 +148,8 @@ class KnownBase(NamedTuple):
     base: TimeBase
     known_at_ms: int
 
-    def at(self, now_ms: int, clock_ms: int, *, is_at_start: bool = False) -> TimeBase:
-        return self.base.after(now_ms - self.known_at_ms, clock_ms, is_at_start=is_at_start)
+    def at(self, now_ms: int, clock_ms: int) -> TimeBase:
+        return self.base.after(now_ms - self.known_at_ms, clock_ms)
 
 
 def _number_after(stored: TimeBase | None) -> int:
@@ -166,11 +166,13 @@ def _bounded(jumps: list[Jump]) -> list[Jump]:
 
 
 def _encode_jump(jump: Jump) -> bytes:
-    return i64(jump.length_ms) + i64(jump.age_ms) + bytes((jump.is_at_start,))
+    """The flag at the end makes release 0.6.0 judge the jump by `USUAL_JUMP_MS`, too."""
+    return i64(jump.length_ms) + i64(jump.age_ms) + bytes((True,))
 
 
 def _read_jump(reader: PayloadReader) -> Jump:
-    jump = Jump(reader.i64(), reader.i64(), reader.boolean())
+    jump = Jump(reader.i64(), reader.i64())
+    reader.boolean()
     if jump.length_ms <= 0 or jump.age_ms < 0:
         raise MalformedInput(f"a jump of the clock with the length {jump.length_ms} and the age {jump.age_ms}")
     return jump

@@ -7,6 +7,7 @@ from itertools import groupby
 from typing import assert_never
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
+    NOTHING_DEFERRED,
     ContinuousQuery,
     GuardedExpiry,
     PathTimes,
@@ -208,7 +209,8 @@ class ContinuousQueries:
                 taken_at=notes.time if step.takes else upkeep.taken_at,
             )
         backlog = backlog.after_step(step.until, takes=step.takes)
-        after = self._with([query._replace(backlog=backlog, error=step.error, upkeep=upkeep)])
+        query = query._replace(backlog=backlog, error=step.error, upkeep=upkeep, deferred_from=step.deferred_from)
+        after = self._with([query])
         return after if notes is None else after._with_losses(notes.losses)
 
     def _after_adoption(self, step: ZoneRulesAdopted) -> "ContinuousQueries":
@@ -306,6 +308,17 @@ class ContinuousQueries:
             raise MalformedInput(f"the pauses of {len(pauses)} guarded databases, but there are {len(self.guarded)}")
         guarded = [guard._replace(pause=pause) for guard, pause in zip(self.guarded, pauses, strict=True)]
         return replace(self, guarded=tuple(guarded))
+
+    def encode_deferrals(self) -> bytes:
+        """The section of format 8, which follows that of format 4. Empty if there is nothing to store."""
+        times = [query.deferred_from for query in self.queries]
+        return each(times, i64) if any(time != NOTHING_DEFERRED for time in times) else b""
+
+    def with_deferrals(self, reader: PayloadReader) -> "ContinuousQueries":
+        times = reader.each(reader.i64, 8)
+        if len(times) != len(self.queries):
+            raise MalformedInput(f"the deferrals of {len(times)} continuous queries, but there are {len(self.queries)}")
+        return self._with(query._replace(deferred_from=time) for query, time in zip(self.queries, times, strict=True))
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:

@@ -15,6 +15,8 @@ PathTimes = tuple[tuple[str, int], ...]
 
 EVERY_DEVICE = ""
 
+NOTHING_DEFERRED = ALL_TIMES.last
+
 _WITH_REACH = -1
 """In the place of `look_back`, it says that a `Reach` and the real `look_back` follow."""
 _WITH_RISE_GAP = -2
@@ -121,11 +123,18 @@ class ContinuousQuery(NamedTuple):
     """It needs `Feature.WEIGHTED_QUERIES`."""
     rules: RecordedRules | None = None
     """The rules of `time_zone` for all its windows. None for a fixed offset, and before `Feature.RECORDED_ZONES`."""
+    deferred_from: int = NOTHING_DEFERRED
+    """From this time on, empty windows may lack their results. It needs `Feature.DEFERRED_WINDOWS`."""
 
     @property
     def first_pending(self) -> int:
         """The earliest time that the query has yet to look at."""
         return min(span.first for span in (*self.backlog.taken, *self.backlog.waiting))
+
+    @property
+    def never_computed_from(self) -> int:
+        """The start of the span without an end."""
+        return max(span.first for span in self.backlog.taken if span.last == ALL_TIMES.last)
 
     @property
     def step(self) -> tuple[str, int, int]:
@@ -149,7 +158,7 @@ class ContinuousQuery(NamedTuple):
         return overlap(self.writes, other.reads)
 
     def encode(self) -> bytes:
-        """The layout of format 4, which lacks `upkeep`. Only a query that has rules or a reach stores them."""
+        """The layout of format 4, without `upkeep` and `deferred_from`. Rules and a reach are stored if they exist."""
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
         rules = b"" if self.rules is None else i64(_WITH_RULES) + encode_rules(self.rules)
         times = i64(self.created) + rules + self.reach.encode() + i64(self.look_back)

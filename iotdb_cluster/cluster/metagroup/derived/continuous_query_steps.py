@@ -5,6 +5,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
+    NOTHING_DEFERRED,
     ContinuousQuery,
     GuardedExpiry,
     PathTimes,
@@ -29,6 +30,8 @@ _EXPIRY_ALLOWED = b"\x18"
 """It needs `Feature.WAITING_EXPIRY`."""
 _EXPIRY_ALLOWED_WITH_PAUSE = b"\x19"
 """It needs `Feature.EXPIRY_PAUSES`."""
+_ADVANCED_WITH_DEFERRAL = b"\x1a"
+"""It needs `Feature.DEFERRED_WINDOWS`."""
 _ZONE_RULES_ADOPTED = b"\x1f"
 """It needs `Feature.RECORDED_ZONES`."""
 
@@ -138,15 +141,29 @@ class ContinuousQueryAdvanced(NamedTuple):
     takes: bool
     error: str
     notes: RunNotes | None = None
+    deferred_from: int = NOTHING_DEFERRED
+    """It replaces that of the query."""
 
     def encode(self) -> bytes:
         numbers = i64(self.created) + i64(self.round) + i64(self.until)
         body = text(self.name) + numbers + bytes((self.takes,)) + text(self.error)
-        return _ADVANCED + body if self.notes is None else _ADVANCED_WITH_NOTES + body + self.notes.encode()
+        if self.notes is None:
+            return _ADVANCED + body
+        if self.deferred_from == NOTHING_DEFERRED:
+            return _ADVANCED_WITH_NOTES + body + self.notes.encode()
+        return _ADVANCED_WITH_DEFERRAL + body + self.notes.encode() + i64(self.deferred_from)
 
     @classmethod
     def read(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
         return cls(reader.text(), reader.i64(), reader.i64(), reader.i64(), reader.boolean(), reader.text())
+
+    @classmethod
+    def read_with_notes(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+        return cls.read(reader)._replace(notes=RunNotes.read(reader))
+
+    @classmethod
+    def read_with_deferral(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+        return cls.read_with_notes(reader)._replace(deferred_from=reader.i64())
 
 
 class ZoneRulesAdopted(NamedTuple):
@@ -255,11 +272,12 @@ _READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
     _POINTS_CHANGED: lambda reader: PointsChanged(reader.text(), read_spans(reader)),
     _ADVANCED: ContinuousQueryAdvanced.read,
     _ADDED: ContinuousQueryAdded.read,
-    _ADVANCED_WITH_NOTES: lambda reader: ContinuousQueryAdvanced.read(reader)._replace(notes=RunNotes.read(reader)),
+    _ADVANCED_WITH_NOTES: ContinuousQueryAdvanced.read_with_notes,
     _TAKEN_OVER: ContinuousQueryTakenOver.read,
     _LOSSES_CLEARED: lambda reader: LossesCleared(reader.text()),
     _EXPIRY_ALLOWED: ExpiryAllowed.read,
     _EXPIRY_ALLOWED_WITH_PAUSE: ExpiryAllowed.read_with_pause,
+    _ADVANCED_WITH_DEFERRAL: ContinuousQueryAdvanced.read_with_deferral,
     _ZONE_RULES_ADOPTED: ZoneRulesAdopted.read,
 }
 

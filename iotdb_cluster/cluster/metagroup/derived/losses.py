@@ -52,13 +52,20 @@ class LossCause(IntEnum):
     LEAP_NOT_COUNTED = 43
     FIRST_READING = 44
     """No reading comes before this one, but one may have expired without leaving a result."""
+    NO_RESTART_ASSUMED = 45
+    """A negative total has moved far towards zero, which has counted as a rise. It needs `Feature.NEGATIVE_TOTALS`."""
     OLD_ZONE_RULES = 50
     """The days of a query followed rules of its time zone that were outdated. It needs `Feature.RECORDED_ZONES`."""
 
     @property
     def is_notice(self) -> bool:
         """True for what healthy counters do, too. It is listed, but raises no alarm."""
-        return self in (LossCause.RESTART_ASSUMED, LossCause.LEAP_NOT_COUNTED, LossCause.FIRST_READING)
+        return self in (
+            LossCause.RESTART_ASSUMED,
+            LossCause.LEAP_NOT_COUNTED,
+            LossCause.FIRST_READING,
+            LossCause.NO_RESTART_ASSUMED,
+        )
 
     @property
     def is_of_format_6(self) -> bool:

@@ -14,6 +14,7 @@ from iotdb_cluster.cluster.controllers.drop_leftovers import kept_leftovers_in
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import CopyProgress
 from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.retention.expiry import has_points_at_stake
 from iotdb_cluster.cluster.controllers.retention.pipe_reports import pipe_reports
 from iotdb_cluster.cluster.controllers.retention.query_reports import query_reports
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
@@ -144,6 +145,7 @@ def _with_replicas(
     return replace(
         report,
         waiting_space=summed_by_wait(space for member in groups for space in member.flushing.waiting_space()),
+        clock=_clock_report(state, groups),
         damaged_groups=_damaged_groups(state, groups, is_under_repair),
         leftover_groups=tuple(NodeId(member.group) for member in groups if kept_leftovers_in(member.store, state)),
         disagreeing_groups=tuple(NodeId(member.group) for member in groups if member.slots.disagreement is not None),
@@ -162,19 +164,17 @@ def _with_meta_log(report: Report, state: MetaState, agreed_time_ns: int) -> Rep
         continuous_queries=query_reports(state, agreed_time_ns),
         jobs=job_reports(state, agreed_time_ns),
         pipes=pipe_reports(state, agreed_time_ns),
-        clock=_clock_report(state),
     )
 
 
-def _clock_report(state: MetaState) -> ClockReport:
+def _clock_report(state: MetaState, groups: DataGroups) -> ClockReport:
     base = state.time_base
     if base is None:
         return ClockReport()
     return ClockReport(
         time_ms=base.clock_ms,
         ahead_ms=base.ahead_ms,
-        # Without a TTL, a jump has no effect after its first day.
-        has_unusual_jump=bool(base.unusual_jumps) and (base.is_in_doubt or bool(state.ttls)),
+        has_unusual_jump=bool(base.unusual_jumps) and has_points_at_stake(state, groups, base),
         ignored_for_ms=min((jump.ignored_for_ms for jump in base.unusual_jumps), default=0),
         is_far_behind=base.is_far_behind,
     )

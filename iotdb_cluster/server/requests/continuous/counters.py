@@ -31,11 +31,13 @@ from iotdb_cluster.server.requests.continuous.results import ResultRules, Target
 from iotdb_cluster.server.requests.continuous.targets import names_of
 from iotdb_cluster.sql.continuous import CreateContinuousQuery
 from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 _CAUSES = {
     Assumption.RESTART: LossCause.RESTART_ASSUMED,
     Assumption.LEAP: LossCause.LEAP_NOT_COUNTED,
+    Assumption.NO_RESTART: LossCause.NO_RESTART_ASSUMED,
     Assumption.LONG_GAP: LossCause.GAP_TOO_LONG,
 }
 """A SELECT warns of these assumptions. A continuous query has nobody to warn, so it stores them as losses."""
@@ -96,8 +98,7 @@ class RunCounters:
         Their results do not change. But a run has to see them, in order to report the rise that they now leave out.
         """
         rise_gap = self._query.reach.rise_gap
-        never_computed = max(span.first for span in self._query.backlog.taken if span.last == GREATEST_TIME)
-        if not rise_gap or self._start + rise_gap >= never_computed:
+        if not rise_gap or self._start + rise_gap >= self._query.never_computed_from:
             return []
         late = [target for target in targets if self._rules.is_late(target.computed.times).any()]
         following = await self._reader.first_times(self._series_of(late), self._end)
@@ -106,11 +107,12 @@ class RunCounters:
             return []
         return [Span(min(distant), max(distant))]
 
-    def losses(self) -> Iterator[Loss]:
-        """List what the run has assumed or could not know, after its last part. This needs `Feature.METER_QUERIES`."""
+    def losses(self, cluster_format: int) -> Iterator[Loss]:
+        """List what the run has assumed or could not know, after its last part, as far as the format can store it."""
         assumed = {cause: self._reader.assumptions.times.get(assumption) for assumption, cause in _CAUSES.items()}
         for cause, by_source in (assumed | self._unknown_rises).items():
-            if by_source:
+            feature = Feature.NEGATIVE_TOTALS if cause is LossCause.NO_RESTART_ASSUMED else Feature.METER_QUERIES
+            if by_source and supports(cluster_format, feature):
                 firsts, lasts = zip(*by_source.values(), strict=True)
                 yield Loss(self._query.name, cause, names_of(list(by_source)), min(firsts), max(lasts))
 

@@ -14,6 +14,7 @@ from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.continuous.empty_windows import EmptyWindows
 from iotdb_cluster.server.requests.continuous.parts import patterns_of
 from iotdb_cluster.server.requests.continuous.reach import Neighbours
 from iotdb_cluster.server.requests.continuous.reads import WindowReader
@@ -79,14 +80,18 @@ class ContinuousQueryRun:
 
     async def _compute(self, pending: range) -> RunResult:
         targets = await self.targets()
-        windows = await self._first_windows(pending, targets) if len(pending) > 1 else pending
+        empty = await EmptyWindows.of_run(
+            self._node, self._query, self._statement, self._reader, targets.selected, pending
+        )
+        windows = await self._first_windows(pending, targets, empty.trusted) if len(pending) > 1 else pending
+        empty.note_skipped(range(pending.start, windows.start))
         parts = await targets.bind(windows or range(1))
         if targets.too_narrow:
             await self._widen(list(targets.too_narrow.values()))
         copies = [copy for part in parts for copy in part.copies]
         if not (copies or targets.left_out):
-            return RunResult(windows.stop, _NO_SERIES)
-        update = WindowUpdate(self._node, self._query, self._reader, self._into, self._writes, targets, windows)
+            return RunResult(windows.stop, _NO_SERIES, deferred_from=empty.deferred_from)
+        update = WindowUpdate(self._node, self._query, self._reader, self._into, self._writes, targets, windows, empty)
         while windows and parts:
             parts += await update.compute(parts.pop())
         if targets.left_out and all(copy.selected[0] in targets.left_out for copy in copies):
@@ -94,7 +99,7 @@ class ContinuousQueryRun:
             raise ExpressionRefused(targets.describe_left_out())
         await self._update_tags(copies, targets.known)
         notes = await update.notes(copies, self._schedule.start_of(pending.start))
-        return RunResult(windows.stop, targets.describe_left_out(), notes)
+        return RunResult(windows.stop, targets.describe_left_out(), notes, empty.deferred_from, empty.trusted_until)
 
     async def _widen(self, changes: Sequence[TypeChange]) -> None:
         """Raises `TypeChanged` if a target was widened. One with a result that would be rounded stays left out."""
@@ -106,17 +111,21 @@ class ContinuousQueryRun:
             log.info("continuous_query_widened_targets", name=self._query.name, targets=names_of(widened))
             raise TypeChanged("the run has widened its targets")
 
-    async def _first_windows(self, pending: range, targets: RunTargets) -> range:
-        """Skip the windows before the next point, held value or result, and take as many as one run may have."""
+    async def _first_windows(self, pending: range, targets: RunTargets, trusted: int) -> range:
+        """Skip the windows before the next point, held value or result, and take as many as one run may have.
+
+        From the window `trusted` on, only points and stored results count.
+        """
         schedule = self._schedule
         start, end = schedule.start_of(pending.start), schedule.end_of(pending.stop - 1)
         series = [*targets.selected, *targets.stored, *[targets.known[path] for path in targets.left_out]]
         series = list({one.path: one for one in series}.values())
         first = min((await self._reader.first_times(series, start, end)).values(), default=end)
         neighbours = Neighbours(self._reader, self._query.reach, targets.known)
-        if first > start and await neighbours.any_holds_at(targets.selected, start):
+        is_trusted = pending.start < trusted
+        if is_trusted and first > start and await neighbours.any_holds_at(targets.selected, start):
             first = start
-        if self._select.fill is not None and first > start:
+        if is_trusted and self._select.fill is not None and first > start:
             first = min(first, await self._first_filled(targets.selected, start))
         low = pending.stop if first >= end else schedule.window_at(first - self._query.look_back)
         low = min(max(pending.start, low), pending.stop)

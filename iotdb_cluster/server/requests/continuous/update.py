@@ -16,6 +16,7 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.server.requests.continuous.counters import RunCounters
+from iotdb_cluster.server.requests.continuous.empty_windows import EmptyWindows
 from iotdb_cluster.server.requests.continuous.expiry import RunExpiry
 from iotdb_cluster.server.requests.continuous.reach import Neighbours
 from iotdb_cluster.server.requests.continuous.reads import WindowReader, points_by_target
@@ -28,7 +29,6 @@ from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import LEAST_TIME
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
@@ -51,6 +51,7 @@ class WindowUpdate:
         writes: Writes,
         targets: RunTargets,
         windows: range,
+        empty_windows: EmptyWindows,
     ) -> None:
         self._node = node
         self._query = query
@@ -59,6 +60,7 @@ class WindowUpdate:
         self._writes = writes
         self._targets = targets
         self._windows = windows
+        self._empty_windows = empty_windows
         statement = statement_of(query, node.precision)
         self._select, self._schedule = statement.query, statement.schedule
         self._start, self._end = self._schedule.start_of(windows.start), self._schedule.start_of(windows.stop)
@@ -83,7 +85,9 @@ class WindowUpdate:
         pages = [pieces_of(page.where(page.times < self._end), part.copies) for page in rows]
         targets = await self._read_targets(part.copies, points_by_target(pages))
         targets = await self._counters.extend_cuts(part.bound, targets)
-        decisions = {target.copy.path: self._rules.decide(target) for target in targets}
+        wanted = {target.copy.path: self._rules.decide(target) for target in targets}
+        sources = self._sources_of(part.copies)
+        decisions = await self._empty_windows.without_untrusted(wanted, targets, sources, self._windows)
         for target in targets:
             self._note(target.copy, decisions[target.copy.path])
             await self._remove(target, decisions[target.copy.path].removed)
@@ -99,8 +103,7 @@ class WindowUpdate:
     async def notes(self, copies: Sequence[Copy], skipped_from: int) -> RunNotes:
         """After all parts. The run has skipped the empty windows from `skipped_from` to its first one."""
         losses = [*await self._losses_of_left_out(), *await self._losses_by_deletes(copies, skipped_from)]
-        if supports(self._node.cluster.state.format, Feature.METER_QUERIES):
-            losses += self._counters.losses()
+        losses += self._counters.losses(self._node.cluster.state.format)
         if self._lost:
             first, last = min(first for first, _ in self._lost.values()), max(last for _, last in self._lost.values())
             first = min(first, first_changed(self._query, self._schedule, self._schedule.window_at(first)))

@@ -66,7 +66,7 @@ def test_a_station_that_is_off_each_night_keeps_up_without_a_warning(boots_with,
     for day in range(1, 2 * most_days_late + 20):
         true_ms = BEGIN_MS + day * DAY_MS
         first_ms = {"the right time": true_ms, "1970": 0}.get(boots_with, base.clock_ms)
-        base = base.after(0, first_ms, is_at_start=True).after(0, true_ms, is_at_start=True)
+        base = base.after(0, first_ms).after(0, true_ms)
         assert not base.unusual_jumps
         assert base.ahead_ms <= most_days_late * DAY_MS
         base = after_running(base, minutes_a_day * MINUTE_MS)

@@ -9,6 +9,7 @@ from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls
 from iotdb_cluster.cluster.metagroup.derived import continuous_query
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import ContinuousQueries
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
+    NOTHING_DEFERRED,
     ContinuousQuery,
     GuardedExpiry,
     Reach,
@@ -139,6 +140,16 @@ def test_the_pause_of_a_wait_is_kept_in_entries_and_snapshots():
     assert step == read_all(read_continuous_query_step, "step", step.encode())
     state = MetaState(continuous_queries=with_notes(NOTES).after(step))
     assert (step.expiry,) == decode_state(encode_state(state)).continuous_queries.guarded
+
+
+def test_deferred_windows_are_kept_in_entries_and_snapshots():
+    step = ContinuousQueryAdvanced(*QUERY.step, 100, True, "", NOTES, deferred_from=40)
+    assert step == read_all(read_continuous_query_step, "step", step.encode())
+    # No fixture has these bytes, because its nodes would need a wrong clock.
+    assert b"\x1a" + step._replace(deferred_from=NOTHING_DEFERRED).encode()[1:] + (40).to_bytes(8) == step.encode()
+    state = MetaState(continuous_queries=ContinuousQueries((QUERY,)).after(step))
+    assert encode_state(state).endswith(b"deferred windows" + bytes.fromhex("0000000c 00000001 0000000000000028"))
+    assert 40 == decode_state(encode_state(state)).continuous_queries.named("c").deferred_from
 
 
 def test_a_query_keeps_its_reach_and_a_change_of_a_source_covers_it():

@@ -1,0 +1,83 @@
+"""Defers the results of empty windows while the clock may be ahead (docs/internals/retention.md, "Deferred windows").
+
+FILL and a value that holds give results to windows without points. If the clock is wrong, nothing corrects them later.
+They could not be deleted when the clock goes back either, because that step may be the wrong one.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+
+from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.cluster.controllers.guarded_time import base_at, without_jumps_ns
+from iotdb_cluster.cluster.metagroup.derived.continuous_query import NOTHING_DEFERRED, ContinuousQuery
+from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.server.requests.continuous.reads import WindowReader
+from iotdb_cluster.server.requests.continuous.results import NO_TIMES, Decision, Target
+from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
+from iotdb_cluster.types.formats import Feature, supports
+
+
+class EmptyWindows:
+    """For one run. The windows before the number `trusted` have certainly ended."""
+
+    def __init__(self, schedule: Schedule, reader: WindowReader, trusted: int) -> None:
+        self._schedule = schedule
+        self._reader = reader
+        self.trusted = trusted
+        self.trusted_until = schedule.start_of(trusted)
+        self.deferred_from = NOTHING_DEFERRED
+        """The start of the first window that the run has left for later."""
+
+    @classmethod
+    async def of_run(
+        cls,
+        node: NodeParts,
+        query: ContinuousQuery,
+        statement: CreateContinuousQuery,
+        reader: WindowReader,
+        sources: Sequence[KnownSeries],
+        pending: range,
+    ) -> "EmptyWindows":
+        schedule, select = statement.schedule, statement.query
+        has_results = select.grouping is not None and (select.fill is not None or query.reach.max_gap > 0)
+        if not (has_results and supports(node.cluster.state.format, Feature.DEFERRED_WINDOWS)):
+            return cls(schedule, reader, pending.stop)
+        time_ns = await agreed_time_ns(node.context, node.cluster)
+        trusted_time = node.precision.from_ns(without_jumps_ns(node.context, node.cluster, time_ns))
+        is_usual = not base_at(node.context, node.cluster, time_ns).unusual_jumps
+        if is_usual and schedule.due(trusted_time) < pending.stop:
+            # A station that is off at night is always days ahead of its trusted time. Its results must not lag so far.
+            newest = await reader.last_times(sources, node.precision.from_ns(time_ns) + 1, trusted_time)
+            trusted_time = max(newest.values(), default=trusted_time)
+        return cls(schedule, reader, schedule.due(trusted_time))
+
+    def note_skipped(self, windows: range) -> None:
+        """The run has not looked at these windows, because they have neither points nor results."""
+        if untrusted := range(max(windows.start, self.trusted), windows.stop):
+            self._defer(self._schedule.start_of(untrusted.start))
+
+    async def without_untrusted(
+        self,
+        decisions: Mapping[str, Decision],
+        targets: Sequence[Target],
+        sources: Sequence[KnownSeries],
+        windows: range,
+    ) -> Mapping[str, Decision]:
+        """Leave out the new results of empty windows that may not have ended. A stored result is still corrected."""
+        if windows.stop <= self.trusted:
+            return decisions
+        with_points = await self._reader.times_with_points(sources, windows, max_gap=0)
+        allowed: dict[str, Decision] = {}
+        for target in targets:
+            decision = decisions[target.copy.path]
+            exempt = [target.stored.times, *(with_points.get(path, NO_TIMES) for path in target.copy.selected)]
+            is_deferred = (decision.written >= self.trusted_until) & ~np.isin(decision.written, np.concatenate(exempt))
+            if is_deferred.any():
+                self._defer(int(decision.written[is_deferred][0]))
+            allowed[target.copy.path] = decision._replace(written=decision.written[~is_deferred])
+        return allowed
+
+    def _defer(self, start: int) -> None:
+        self.deferred_from = min(self.deferred_from, start)
