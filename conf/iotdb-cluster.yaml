@@ -140,6 +140,10 @@ replica_num: 1
 # The address on which the gateway listens; 0.0.0.0 or :: for every interface.
 #http_bind_address: "127.0.0.1"
 
+# A further port of the gateway, with only /livez and /readyz. It needs no TLS and no certificate, and gives
+# no reasons. 0: none.
+#http_probe_port: 0
+
 # Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not
 # respond, and shows their state. Empty: the known members with this node's local_client_port.
 #http_nodes: ""

@@ -3,6 +3,11 @@
 Nothing here imports the commands for people, so that a node's process stays small.
 """
 
+from iotdb_cluster.system.init_process import run_under_init
+
+if __name__ == "__main__":
+    run_under_init()  # The imports below take so long that PID 1 would miss an early SIGTERM.
+
 import argparse
 import faulthandler
 import os
@@ -12,9 +17,11 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NoReturn
 
 import structlog
 
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.errors import AddressMissing, ClusterError, Corruption, StartRefused
 from iotdb_cluster.protocol.network.local_node import known_members
 from iotdb_cluster.server.node.configuration.config import CONFIGURED, PID_FILE, check_address, load, sql_port_notice
@@ -25,7 +32,6 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.new_files import write_file
-from iotdb_cluster.types.identity import NodeId
 
 POLL_S = 0.5
 REMOVAL_TIMEOUT_S = 3_600.0
@@ -42,6 +48,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     mode.add_argument("-s", "--start", action="store_true", help="start a node, or bootstrap a cluster")
     mode.add_argument(
         "-a", "--add", action="store_true", help="start a node and add it to the cluster of its seed nodes"
+    )
+    mode.add_argument(
+        "--auto", action="store_true", help="start a node, which bootstraps, joins, replaces or resumes as needed"
     )
     mode.add_argument(
         "-r",
@@ -62,7 +71,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         metavar="IDENTIFIER",
         help="with -a: choose a place as if this node were removed already",
     )
+    parser.add_argument("--then-remove", action="store_true", help="with --replaces: have that node removed")
     options = parser.parse_args(arguments)
+    if options.then_remove and options.replaces is None:
+        parser.error("--then-remove needs --replaces")
     if options.replaces is not None and not (options.add and options.replaces.bit_length() < 32):
         parser.error("--replaces needs -a, and the identifier of a node")
     if options.seed_nodes is not None and not options.add:
@@ -73,13 +85,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
             return 0
         if options.remove is not None:
             return remove(options.conf, *options.remove)
-        return start(
-            options.conf,
-            joins=options.add,
-            show_address=options.show_address,
-            seed_nodes=options.seed_nodes,
-            replaces=options.replaces,
+        steps = StartOptions(
+            joins=options.add, replaces=options.replaces, removes_replaced=options.then_remove, is_auto=options.auto
         )
+        status = start(options.conf, steps, show_address=options.show_address, seed_nodes=options.seed_nodes)
+        return _start_again() if status is None else status
     except ClusterError as error:
         place = f"{load(options.conf).settings.data_dir}: " if isinstance(error, Corruption) else ""
         _complain(f"{place}{error}")
@@ -105,15 +115,11 @@ def remove(conf: Path, ip: str, meta_port: str) -> int:
     return removal.run(REMOVAL_TIMEOUT_S, wait=True)
 
 
-def start(
-    conf: Path,
-    *,
-    joins: bool = False,
-    show_address: bool = False,
-    seed_nodes: str | None = None,
-    replaces: NodeId | None = None,
-) -> int:
-    """Run the node that `conf` describes; returns its exit status, raises `ClusterError` when it cannot start."""
+def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: str | None) -> int | None:
+    """Run the node that `conf` describes; raises `ClusterError` when it cannot start.
+
+    Returns its exit status, or None if it must start again.
+    """
     # A wrong setting is told before the node's libraries are loaded, which takes a second.
     configuration = load(conf)
     if seed_nodes is not None:
@@ -150,9 +156,8 @@ def start(
     try:
         return run_node(
             configuration.settings,
+            replace(options, former_members=known_members(configuration.settings)) if options.is_auto else options,
             lambda: _write_pid(pid_file),
-            joins=joins,
-            replaces=replaces,
             gateway=gateway,
             show_end=show_end,
         )
@@ -161,6 +166,12 @@ def start(
         raise AddressMissing(f"{error}. If the address does not come, {remedy}") from error
     finally:
         _remove_own(pid_file)
+
+
+def _start_again() -> NoReturn:
+    """Keep the process and its id, but no thread of the earlier node, which could still write to its directory."""
+    sys.stdout.flush()
+    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 
 
 def _complain(reason: str) -> None:

@@ -315,6 +315,12 @@ class Settings:
     http_bind_address: str = HTTP.setting(
         "127.0.0.1", "The address on which the gateway listens; 0.0.0.0 or :: for every interface.", host_fault
     )
+    http_probe_port: int = HTTP.setting(
+        0,
+        "A further port of the gateway, with only /livez and /readyz. It needs no TLS and no certificate, and gives no "
+        "reasons. 0: none.",
+        _between(0, 65_535),
+    )
     http_nodes: str = HTTP.setting(
         "",
         "Client ports of the other nodes: HOST:PORT, separated by commas. The gateway asks them if this node does not "
@@ -502,6 +508,10 @@ class Settings:
             raise StartRefused(f"rpc_port = {self.rpc_port}: nodes use this port among themselves")
         if self.http_port and self.http_port in (*ports, self.rpc_port):
             raise StartRefused(f"http_port = {self.http_port}: another port of the node has this number")
+        if self.http_probe_port and self.http_probe_port in (*ports, self.rpc_port, self.http_port, self.pg_port):
+            raise StartRefused(f"http_probe_port = {self.http_probe_port}: another port of the node has this number")
+        if self.http_probe_port and not self.http_port:
+            raise StartRefused(f"http_probe_port = {self.http_probe_port}: needs the gateway, but http_port is 0")
         if bool(self.http_tls_cert) != bool(self.http_tls_key):
             raise StartRefused("http_tls_cert and http_tls_key: set both or none")
         if self.tls_client_certificates and self.client_tls != "require":

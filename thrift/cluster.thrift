@@ -260,6 +260,7 @@ service TSMetaService extends RaftService {
   /**
    * Removes a node, dead or alive. Only ip and metaPort count; pass 0 for the other fields. `ip` must be spelled as in the
    * node's local_ip. If two members have that address, it is the one with this nodeIdentifier, or else the one that is dead.
+   * The nodeIdentifier of a node that is gone never removes another one.
    *   -1   the removal is committed; the node hands its data over, and then exits
    *   -3   the cluster has no node with this address
    *   -9   the cluster has no more nodes than replicas; this is checked before -3

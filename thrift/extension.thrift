@@ -415,6 +415,12 @@ service MetaExtension extends cluster.TSMetaService {
 
   /** Gives the main account a new password, and returns its name. Only for callers that know the cluster's secret. */
   string resetPassword(1: string password)
+
+  /**
+   * Lets the called node join its cluster as a new node. Only a node that was removed, and runs with --auto, accepts
+   * that. It keeps its files in a subdirectory. Only for callers that know the cluster's secret.
+   */
+  void rejoin()
 }
 
 /** Served on the data port; the methods of MetaExtension, and what queries ask of a data group. */

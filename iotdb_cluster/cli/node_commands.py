@@ -25,7 +25,9 @@ from iotdb_cluster.cli.local.wanted_states import (
     already_stopped,
 )
 from iotdb_cluster.cli.options import ConfOption, IfNeededOption, TimeoutOption, say
-from iotdb_cluster.cli.target import CONF_DIRECTORIES
+from iotdb_cluster.cli.target import CONF_DIRECTORIES, address_of
+from iotdb_cluster.client.admin.node_changes import readmit
+from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.server.node.configuration.config import CONFIGURED, load
@@ -46,6 +48,7 @@ AnyConfOption = Annotated[
 ]
 SingleOption = Annotated[bool, typer.Option("--single", help="Use the single node in ~/.iotdb-cluster.")]
 BackgroundOption = Annotated[bool, typer.Option("-d", help="Run the node in the background.")]
+AutoOption = Annotated[bool, typer.Option("--auto", help="Bootstrap, join, replace or resume, as needed.")]
 TlsOption = Annotated[bool, typer.Option("--tls", help="Create certificates, and require TLS on all ports.")]
 
 
@@ -216,12 +219,16 @@ def cert(
 def start(
     conf: AnyConfOption = None,
     single: SingleOption = False,
+    auto: AutoOption = False,
     background: BackgroundOption = False,
     if_needed: IfNeededOption = False,
 ) -> None:
     """Start a node. The first start bootstraps the cluster.
 
     Each setting has a variable, such as IOTDB_LOCAL_IP. With IOTDB_DATA_DIR, the node needs no file.
+
+    With --auto, the same command fits every start, for systemd and containers. An empty node joins a running cluster,
+    and replaces a dead member at its address if the others have its data. A removed node keeps running, and stays out.
 
     With -d, the command returns 0 when the node serves or waits for other nodes, and prints which. If the node exits,
     the command prints its last message and returns its exit status.
@@ -234,12 +241,14 @@ def start(
     _check_one_of(conf, single)
     if if_needed and not background:
         raise CommandRefused("--if-needed needs -d: in the foreground, this command is the node")
+    if auto and background:
+        raise CommandRefused("--auto runs in the foreground, under systemd or in a container: leave out -d")
     conf = conf or conf_to_start(single=single)
     if if_needed:
         _exit_if_done(already_started(BackgroundNode(conf, say)))
     check_ports(conf)
     if not background:
-        _replace_process("iotdb_cluster", "-s", "--show-address", "-c", str(conf))
+        _replace_process("iotdb_cluster", "--auto" if auto else "-s", "--show-address", "-c", str(conf))
     raise typer.Exit(BackgroundNode(conf, say).start(show_address=True))
 
 
@@ -302,14 +311,36 @@ def replace(
     raise typer.Exit(BackgroundNode(conf, say).replace(NodeId(old), timeout_s))
 
 
-def rejoin(conf: ConfOption = CONFIGURED, timeout_s: TimeoutOption = 3_600.0) -> None:
+def rejoin(
+    node: Annotated[
+        str | None,
+        typer.Argument(metavar="HOST:META_PORT", help="A removed node that still runs, on any machine."),
+    ] = None,
+    conf: ConfOption = CONFIGURED,
+    timeout_s: TimeoutOption = 3_600.0,
+) -> None:
     """Join as a new node: after damage, a rollback, or for a zone.
 
     Use it if the data directory is damaged or is an old copy, such as a VM snapshot, or if `status` asks you to move
     the node for its zone. The new node copies its data from the others, and replaces the old one.
 
+    A removed node that keeps running, as under systemd, stays out until you pass its address.
+
     The old content is kept in the subdirectory left-IDENTIFIER.
+
+    \b
+    Examples:
+      iotdb-cluster rejoin
+      iotdb-cluster rejoin 10.0.0.4:9003
     """
+    if node is not None:
+        address = address_of(node)
+        # Without a node on this machine, the environment has the secret and the certificates.
+        confs = configured_among(*CONF_DIRECTORIES) if conf == CONFIGURED else [conf]
+        if confs:
+            remember_configuration(load(confs[0], to_start=False).settings, address)
+        readmit(address, say, timeout_s)
+        return
     raise typer.Exit(BackgroundNode(conf, say).rejoin(timeout_s))
 
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from iotdb_cluster.apps.backup.archive import BackupGeneration
 from iotdb_cluster.apps.backup.rescue.findings import RescueFindings
-from iotdb_cluster.cli.local.background_node import OWN_FILES
 from iotdb_cluster.cli.options import say
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.storage.logstore.earlier_node import OWN_FILES
 
 OF_STOPPED_NODES = (
     "This backup is from stopped nodes. A single replica may lack the last acknowledged writes, "

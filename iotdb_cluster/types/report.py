@@ -44,6 +44,8 @@ class GroupReport:
     """From the leader that found them: the members that have committed entries which the group has lost, ascending."""
     may_lag_by_move: bool | None = None
     """If this replica is behind, it may still be copying the files of a move into its group. None before 0.4."""
+    leaderless_ms: int | None = None
+    """The time since the node last found that the group had a leader. None if it has not since its start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,6 +285,12 @@ class Report:
     slots_to_move: int = 0
     """Slots that still have to change their owner."""
     is_stopping: bool = False
+    is_removed: bool = False
+    """The node was removed from its cluster, and runs on without groups."""
+    obstacle: str | None = None
+    """What keeps the node from joining, or from having its predecessor removed, with the remedy."""
+    start_backlog: str | None = None
+    """What the node still has to catch up with since its start, in words. None once it has, and before 0.7."""
     disk_free_bytes: int = 0
     disk_reserve_bytes: int = 0
     """Below this much free disk the node takes no writes."""

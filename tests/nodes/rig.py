@@ -21,6 +21,7 @@ from thriftpy2.transport import TCyFramedTransportFactory, TFramedTransportFacto
 
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.connections.cluster_secrets import remember_secret
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.protocol.payloads.batches import decode_batch
 from iotdb_cluster.protocol.payloads.filters import encode_filter
 from iotdb_cluster.protocol.payloads.tables import TableLayout, decode_table
@@ -107,7 +108,7 @@ class RunningNode:
     def start(self, *, joins: bool = False) -> "RunningNode":
         """Let it run; raises what its start is refused with. With `joins`, it joins the cluster of its seed nodes."""
         with patch("iotdb_cluster.server.node.process.node_codec", shared_codec):
-            process = NodeProcess(self.settings, joins=joins)
+            process = NodeProcess(self.settings, StartOptions(joins=joins))
         serves = threading.Event()
         self._error = self.exit_status = None
 

@@ -37,6 +37,7 @@ class Machine:
         }
         self.conf.mkdir(parents=True)
         (self.conf / "iotdb-cluster.yaml").write_text(json.dumps(settings))
+        (self.conf / "iotdb-cluster.yaml").chmod(0o600)  # Otherwise, each start warns of a readable secret.
 
     def run(self, *arguments, status=0):
         done = self._run_command(*arguments, cwd=self.conf.parent)

@@ -84,7 +84,7 @@ def test_a_setting_without_effect_is_accepted_with_a_notice(tmp_path):
 
 def test_every_setting_has_a_meaning_and_every_number_a_unit():
     ports = {"local_meta_port", "local_data_port", "local_client_port", "rpc_port", "http_port", "pg_port"}
-    without_unit = {*ports, "replica_num", "fetch_size"}
+    without_unit = {*ports, "http_probe_port", "replica_num", "fetch_size"}
     for item in fields(Settings):
         assert item.metadata["meaning"].endswith("."), item.name
         if isinstance(item.default, int) and not isinstance(item.default, bool) and item.name not in without_unit:

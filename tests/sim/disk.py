@@ -377,8 +377,10 @@ class SimDisk:
         self._rename({path: file, beside: None}, path)
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a file that is synced."""
-        self._rename({checked_path(new): self._file(old), old: None}, new)
+        """Rename a file that is synced, or a directory with all that is in it."""
+        inside = [name for name in sorted(self._files) if name.startswith(f"{old}/")] or [old]
+        moved = {checked_path(new) + name.removeprefix(old): self._file(name) for name in inside}
+        self._rename(moved | dict.fromkeys(inside), new)
 
     def remove(self, path: str) -> None:
         """Remove a file if it is there."""

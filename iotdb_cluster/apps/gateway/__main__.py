@@ -42,6 +42,9 @@ def gateway(
     ] = None,
     host: Annotated[str, typer.Option(metavar="ADDRESS", help="Address to listen on.")] = "127.0.0.1",
     port: Annotated[int, typer.Option("--port", metavar="PORT", help="Port to listen on.")] = 18080,
+    probe_port: Annotated[
+        int, typer.Option(metavar="PORT", show_default="none", help="Also serve /livez and /readyz here, without TLS.")
+    ] = 0,
     pg_address: Annotated[
         str | None, typer.Option(metavar="HOST:PG_PORT", help="The PostgreSQL port of a node, for standard SQL.")
     ] = None,
@@ -84,6 +87,7 @@ def gateway(
             key=os.environ.get(GATEWAY_KEY_VARIABLE, ""),
             host=host,
             port=port,
+            probe_port=probe_port,
             tls=tls,
             pg_address=parse_address(pg_address) if pg_address else None,
             body_max_bytes=body_max_mb * MIB,

@@ -5,10 +5,9 @@ They need no login. They report on the first node of the settings, which usually
 about the whole cluster.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from http import HTTPStatus
 from itertools import accumulate
-from typing import NamedTuple
 
 from prometheus_client import CollectorRegistry
 from prometheus_client.core import Metric
@@ -16,6 +15,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 from starlette.responses import JSONResponse, PlainTextResponse, Response
 
+from iotdb_cluster.apps.gateway.health_checks import LIVE, READY, Check
 from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.calls import ask_health
@@ -26,46 +26,6 @@ from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.types.report import SECONDS, Report, Sample, group_name
 
 VERSION_FOR_INFLUX = "2.7.0"
-
-
-class Check(NamedTuple):
-    """A health check. `fault` describes what is wrong in a report, or returns None."""
-
-    name: str
-    fault: Callable[[Report], str | None]
-
-
-def _no_quorum(report: Report) -> str | None:
-    return "no majority of the meta group answers" if report.quorum_ms is None else None
-
-
-def _is_learner(report: Report) -> str | None:
-    state = report.states.get(report.node.identifier, "not in the cluster")
-    return None if state == "voter" else f"the node is {state}"
-
-
-def _without_leader(report: Report) -> str | None:
-    names = [group_name(group.header) for group in report.groups if group.leader is None]
-    return f"no leader: {', '.join(names)}" if names else None
-
-
-def _is_full(report: Report) -> str | None:
-    if not report.is_disk_full:
-        return None
-    return f"{report.disk_free_bytes} bytes are free, disk_reserve_mb keeps {report.disk_reserve_bytes}"
-
-
-LIVE = (Check("serializable_read", lambda report: None),)
-"""A node is live if it answers."""
-READY = (
-    *LIVE,
-    Check("not_stopping", lambda report: "the node stops" if report.is_stopping else None),
-    Check("cluster_known", lambda report: "the node has not met its cluster yet" if report.blind else None),
-    Check("non_learner", _is_learner),
-    Check("leaders", _without_leader),
-    Check("disk_reserve", _is_full),
-    Check("linearizable_read", _no_quorum),
-)
 
 
 class Monitoring(Collector):

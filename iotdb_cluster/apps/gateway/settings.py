@@ -17,6 +17,8 @@ class GatewaySettings:
     """Client addresses. Requests go to the first node that answers. `/readyz` and `/metrics` use the first one."""
     host: str = "127.0.0.1"
     port: int = 18080
+    probe_port: int = 0
+    """A further port with only `/livez` and `/readyz`, without TLS; 0 for none."""
     key: str = field(default="", repr=False)
     """With the key of the node that has started it, the gateway names the addresses of its clients to that node."""
     tls: Tls | None = None

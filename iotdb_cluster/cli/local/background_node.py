@@ -5,9 +5,9 @@ This module only needs the libraries of a node. So the scripts work on machines 
 
 import argparse
 import errno
-import fcntl
 import json
 import os
+import random
 import subprocess
 import sys
 import time
@@ -17,8 +17,14 @@ from pathlib import Path
 
 from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
-from iotdb_cluster.client.admin.health.lost_nodes import group_that_needs
-from iotdb_cluster.client.admin.node_changes import JoinWatch, Removal, RemovalResult, start_progress, survey_from
+from iotdb_cluster.client.admin.node_changes import (
+    JoinWatch,
+    Removal,
+    RemovalResult,
+    readmit,
+    start_progress,
+    survey_from,
+)
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, NodeEnded, NotAuthenticated, StartRefused
@@ -29,13 +35,13 @@ from iotdb_cluster.server.node.configuration.config import CONFIGURED, load, sql
 from iotdb_cluster.server.node.configuration.paths import as_named
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
-from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore
-from iotdb_cluster.system.new_files import make_directories, sync_directory
+from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
+from iotdb_cluster.storage.partition.zones import IDENTIFIERS
+from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.types.identity import Node, NodeId, address_text
+from iotdb_cluster.types.needed_members import group_that_needs
 from iotdb_cluster.types.report import Report
-
-OWN_FILES = (IDENTITY_FILE, "raft", "data", "repair", "damaged")
-"""The files that belong to the identity of a node. Configuration and logs are not among them."""
 
 OUTPUT_FILE = "log/output.txt"
 """The output of a node in the background."""
@@ -211,7 +217,7 @@ class BackgroundNode:
 
     def _join(self, cluster: Report | None = None, replaced: Node | None = None) -> JoinWatch:
         """Start the node, unless it runs. It joins `cluster`, or else the cluster of its seed nodes."""
-        options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}"]
+        options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}", "--then-remove"]
         if cluster is not None:
             options += ["--seed-nodes", members_text(cluster.members)]
         process = None if self.is_running else self._run(*options)
@@ -254,10 +260,13 @@ class BackgroundNode:
     def rejoin(self, timeout_s: float) -> RemovalResult:
         """Move the content of the directory away, and replace the old node by a new one in this directory.
 
-        Raises `CommandRefused` before anything is changed if the node runs, or if the cluster needs its data.
+        Raises `CommandRefused` before anything is changed if a member runs here, or if the cluster needs its data.
         """
         if self.is_running:
-            raise CommandRefused(f"{self.directory}: the node runs; stop it first")
+            if (identity := self._identity()) is None or identity.tombstone is None:
+                raise CommandRefused(f"{self.directory}: the node runs; stop it first")
+            readmit(self.address, self._say, timeout_s)
+            return RemovalResult.GONE
         report = self.cluster()
         at_address = [node for node in report.members if node.meta_address == self.address]
         identifier = self._identifier()
@@ -285,7 +294,7 @@ class BackgroundNode:
                 f"{self.directory} is a clone: node {old.identifier} runs at {address_text(old.meta_address)}. To add "
                 "this machine as a further node, see 'Clones' in docs/recovery.md"
             )
-        if group := group_that_needs(survey, old.identifier):
+        if group := group_that_needs([old.identifier], survey.newest, survey.reports.values()):
             raise CommandRefused(
                 f"nothing was changed: the group '{group}' has no majority without this node, so this directory may "
                 "have the only copy of some data. Start the nodes that are off, and this one if it can start. If that "
@@ -294,13 +303,14 @@ class BackgroundNode:
 
     def _take_place_of(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
         """Add this node, and remove `gone` from the cluster that `report` describes."""
-        if report.change is None:
-            self._join(report, gone).wait(timeout_s)
-        else:
-            # The earlier change may wait for the old node. Then it ends only after that node's removal has begun.
-            self._join(report, gone).wait_until_on_ring(timeout_s)
+        was_running = self.is_running
+        successor = self._join(report, gone)
+        # Another change may wait for the old node. Then the join ends only after that node's removal has begun.
+        successor.wait_until_on_ring(timeout_s)
         others = [node.meta_address for node in report.members if node != gone]
-        return Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier).run(timeout_s, wait=True)
+        removal = Removal(gone.meta_address, [*others, self.address], self._say, gone.identifier)
+        # A node that ran already does not know whom it replaces.
+        return removal.run(timeout_s, wait=True) if was_running else removal.follow(successor, timeout_s)
 
     def _identity(self) -> Identity | None:
         """None if the directory is new, or too damaged to read its identity."""
@@ -316,23 +326,15 @@ class BackgroundNode:
         return None if identity is None else identity.identifier
 
     def _put_aside(self, identifier: NodeId | None) -> Path:
-        names = [name for name in OWN_FILES if (self.directory / name).exists()]
-        if not names:
+        if not has_files_of_node(RealDisk(self.directory, read_only=True)):
             raise CommandRefused(
                 f"{self.directory}: holds nothing of a node; "
                 "'iotdb-cluster replace OLD_IDENTIFIER' puts a new one there"
             )
-        name = f"left-{identifier if identifier is not None else 'unknown'}"
-        taken = len([path for path in self.directory.iterdir() if path.name.startswith(name)])
-        aside = self.directory / (f"{name}-{taken}" if taken else name)
-        with (self.directory / LOCK_FILE).open("ab") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            make_directories(aside)
-            for each in names:
-                (self.directory / each).rename(aside / each)
-            sync_directory(aside)
-            sync_directory(self.directory)
-        return aside
+        address = LocalAddress(*self.address, self.settings.local_data_port, self.settings.local_client_port)
+        successor = Identity(NodeId(random.choice(IDENTIFIERS)), address, joins=True)
+        with closing(RealDisk(self.directory)) as disk:
+            return self.directory / set_node_aside(disk, identifier, successor)
 
 
 def spawn_node(

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from iotdb_cluster.cli.local.installation import can_listen_on
+from iotdb_cluster.cli.local.installation import START_COMMAND, can_listen_on
 from iotdb_cluster.cli.local.new_configuration import (
     PLAIN_TEXT_WARNING,
     REQUIRE_TLS,
@@ -266,8 +266,8 @@ class _Growth:
                 if self._leaves_loopback
                 else f"copy {directory / host} to its machine, and there"
             )
-            as_service = " as in 'Adding or replacing a machine' of docs/deploy.md" if systemd else ""
-            steps.append(f"{where} run 'iotdb-cluster {command}'{as_service}")
+            commands = f"'iotdb-cluster install .' and '{START_COMMAND}'" if systemd else f"'iotdb-cluster {command}'"
+            steps.append(f"{where} run {commands}")
         if self._leaves_loopback:
             steps.append(f"there, run 'iotdb-cluster remove {self._own_address}'")
         elif self._gets_replicas:

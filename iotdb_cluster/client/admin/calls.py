@@ -74,6 +74,10 @@ class MetaClient(NodeClient):
         node = structs.Node(ip=ip, metaPort=meta_port, nodeIdentifier=identifier or 0, dataPort=0)
         return int(self.ask("removeNode", node))
 
+    def rejoin(self) -> None:
+        """Let this node, which was removed and still runs, join as a new one."""
+        self.ask("rejoin")
+
     def set_replicas(self, count: int) -> None:
         """Change how many members each data group should have. Asking again is safe."""
         self.ask("setReplicas", count)

@@ -44,6 +44,9 @@ REASONS_S = 5.0
 REFUSED_S = 5.0
 """A refusal is final after this time. An election may cause shorter ones."""
 
+NODE_REFUSED_S = 10.0
+"""The same for a removal that a node asks for. It repeats its request more slowly."""
+
 PASSING = frozenset({StatusCode.STILL_EXECUTING_STATUS, NoLeader.code, OutcomeUnknown.code, Unreachable.code})
 """Errors that end by themselves. A retry is safe, because setting the same number of replicas twice changes nothing."""
 
@@ -127,6 +130,35 @@ class Removal(_Watch):
             self._tell("the node leaves by itself from here on; 'iotdb-cluster status' shows how far it is")
             return RemovalResult.LEAVING
         return self._watch(known, ends_at_s)
+
+    def follow(self, successor: "JoinWatch", timeout_s: float) -> RemovalResult:
+        """Wait until the node `identifier` is gone, for whose removal its successor asks. Raises `NodeEnded`."""
+        assert self.identifier is not None, "a successor replaces one known node"
+        ends_at_s = time.monotonic() + timeout_s
+        while time.monotonic() < ends_at_s:
+            report = ask_report(successor.address, timeout_ms=REPORT_TIMEOUT_MS)
+            if report is None:
+                successor.check_runs()
+            elif report.states.get(self.identifier, "leaving") == "leaving":
+                known = frozenset({self.identifier})
+                self._tell_forecast(_zone_plan(report).without(known))
+                return self._watch(known, ends_at_s)
+            elif self._is_refused_for_long(report.obstacle):
+                self._tell(f"not removed: {report.obstacle}; the new node keeps asking")
+                return RemovalResult.REFUSED
+            self._tell_reasons(report)
+            time.sleep(POLL_S)
+        self._tell("timed out; the new node keeps asking for the removal")
+        return RemovalResult.LEAVING
+
+    def _is_refused_for_long(self, refusal: str | None) -> bool:
+        if refusal is None:
+            self._refused_since_s = None
+            return False
+        if self._refused_since_s is None:
+            self._refused_since_s = time.monotonic()
+        self._tell(refusal)
+        return time.monotonic() - self._refused_since_s >= NODE_REFUSED_S
 
     def _ask(self, ends_at_s: float, members: Sequence[Node], *, is_known: bool) -> str | None:
         """Ask until the cluster agrees; returns the reason if it does not."""
@@ -306,6 +338,8 @@ def start_progress(report: Report | None) -> StartProgress:
     if report is None:
         return StartProgress("it starts")
     if report.blind:
+        if report.obstacle:
+            return StartProgress(report.obstacle, is_settled=True)
         if report.waits_for:
             faults = [f"{node}: {why}" for node, why in report.waits_for.items() if not why.startswith(NO_ANSWER_YET)]
             if faults:
@@ -364,6 +398,43 @@ class JoinWatch(_Watch):
         raise CommandRefused(f"not in after {timeout_s:.0f} s: {self._said}; the node keeps trying")
 
 
+def readmit(address: Address, say: Callable[[str], None], timeout_s: float) -> Report:
+    """Let the removed node at a meta port join as a new one, and wait until it is in. Raises `CommandRefused`."""
+    ends_at_s = time.monotonic() + timeout_s
+    report = ask_report(address)
+    if report is None:
+        raise CommandRefused(
+            f"no node responds at {address_text(address)}: start it with --auto, or run 'iotdb-cluster rejoin' "
+            "without an address on its machine"
+        )
+    removed = report.node
+    if not report.is_removed:
+        raise CommandRefused(
+            f"{removed} was not removed, so nothing was changed. To replace it, stop it, and run "
+            "'iotdb-cluster rejoin' without an address on its machine"
+        )
+    # The node has agreed only once it runs as another one. It may crash before.
+    while report is None or report.node == removed:
+        if time.monotonic() >= ends_at_s:
+            raise CommandRefused(f"{removed} has not started again within {timeout_s:.0f} s: see its log")
+        if report is not None:
+            _ask_to_rejoin(address)
+        time.sleep(POLL_S)
+        report = ask_report(address, timeout_ms=REPORT_TIMEOUT_MS)
+    say(f"the files of node {removed.identifier} are in left-{removed.identifier}, in its data directory")
+    return JoinWatch(address, lambda: None, say).wait(ends_at_s - time.monotonic())
+
+
+def _ask_to_rejoin(address: Address) -> None:
+    try:
+        with MetaClient(address) as client:
+            client.rejoin()
+    except RequestError as error:
+        # The node stops after the first request that reaches it.
+        if error.code not in PASSING:
+            raise CommandRefused(error.message) from error
+
+
 def describe_join(report: Report | None) -> str | None:
     """Describe what a joining node waits for, by its own report. None once it has joined."""
     if report is None:
@@ -372,7 +443,7 @@ def describe_join(report: Report | None) -> str | None:
     state = report.states.get(me)
     if report.blind or state is None:
         answers = "; ".join(f"{address}: {answer}" for address, answer in report.waits_for.items())
-        return f"it asks the seed nodes to be added{f' ({answers})' if answers else ''}"
+        return f"{report.obstacle or 'it asks the seed nodes to be added'}{f' ({answers})' if answers else ''}"
     if me not in report.slots:
         part = "is known to the cluster" if state == "joining" else f"catches up with the meta log as a {state}"
         return f"it {part}; one node is taken in at a time"

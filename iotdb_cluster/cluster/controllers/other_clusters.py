@@ -141,7 +141,8 @@ class OtherClusters:
                 continue
             timeout_ms = self._context.settings.election_timeout_max_ms
             try:
-                lost = self._lost_among(await self._context.peers.confirmed_members(caller.node, timeout_ms))
+                confirmed = await self._context.peers.confirmed_report(caller.node, timeout_ms)
+                lost = self._lost_among(confirmed.members)
                 # After a start, the applied state may lack nodes that the log has.
                 await self._cluster.catch_up(Deadline.after(self._context.clock, timeout_ms))
             except RequestError as error:

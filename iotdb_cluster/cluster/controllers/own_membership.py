@@ -7,6 +7,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.group_comparison import GroupComparison
 from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
+from iotdb_cluster.cluster.controllers.predecessors import Predecessors
 from iotdb_cluster.cluster.controllers.unfit import lone_copy_remedy
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -56,7 +57,7 @@ class OwnMembership:
         self._may_be_removed = False
         self._woken = ChangeSignal()
 
-    async def run(self, end: Pending[None]) -> None:
+    async def run(self, end: Pending[None], predecessors: Predecessors) -> None:
         """Return when the node is removed, or after `end` and `wake`.
 
         Raises `StartRefused` if the node has no place in the cluster.
@@ -74,8 +75,9 @@ class OwnMembership:
             await self._comparison.compare()
             is_starting = not is_announced or (has_leader and self._comparison.is_due)
             pause_ms = ASK_AGAIN_MS if is_starting else MEMBERSHIP_CHECK_MS
-            if (call_back_ms := self._other_clusters.due_in_ms) is not None:
-                pause_ms = min(pause_ms, call_back_ms)
+            for due_in_ms in (await predecessors.remove(), self._other_clusters.due_in_ms):
+                if due_in_ms is not None:
+                    pause_ms = min(pause_ms, due_in_ms)
             await pause(Deadline.after(self._context.clock, pause_ms), woken)
 
     def wake(self) -> None:

@@ -27,6 +27,15 @@ class OwnNode(Protocol):
     async def take_new_identifier(self, among: range) -> None:
         """As a joining node, draw a new identifier: the present one is in use, or gives a bad place on the ring."""
 
+    async def begin_joining(self) -> None:
+        """Never bootstrap from now on, and take the entries of an existing cluster. It may be called again."""
+
+    def set_obstacle(self, obstacle: str | None) -> None:
+        """Say in the report and in the log what keeps this node from its place in the cluster."""
+
+    def rejoin(self) -> None:
+        """Let a removed node join as a new one. Raises `RequestError` on any other node."""
+
     def check_membership(self) -> None:
         """Another node says that this one was removed: ask the others whether that is true."""
 

@@ -81,6 +81,11 @@ class RaftView:
         return max(self.commit_index, self._follower.heard_commit)
 
     @property
+    def leader_commit_index(self) -> LogIndex:
+        """The commit index that the leader of this term has named last; 0 if it has named none."""
+        return self.commit_index if self.is_leader else self._follower.heard_commit
+
+    @property
     def committed_history(self) -> CommittedHistory:
         """The entries that this member has known to be committed, also before its start."""
         index = self._state.kept_index

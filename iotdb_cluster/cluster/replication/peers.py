@@ -9,6 +9,7 @@ from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.links import Links
+from iotdb_cluster.types.report import Report
 
 # Answers to `addNode` and `removeNode` (docs/internals/wire/cluster.md).
 AGREE = -1
@@ -81,8 +82,11 @@ class Peers(Protocol):
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
         """Ask who answers on a meta port. Works even if that node refuses us."""
 
-    async def confirmed_members(self, of: Node, timeout_ms: int) -> tuple[Node, ...]:
-        """The current members of the cluster of a node, which may be another cluster.
+    async def report_of(self, node: Node, timeout_ms: int) -> Report:
+        """The report of exactly this node, which may belong to another cluster. Raises `RequestError`."""
+
+    async def confirmed_report(self, of: Node, timeout_ms: int) -> Report:
+        """Like `report_of`, with the current members of that node's cluster.
 
         Raises `RequestError` unless a majority of that cluster has just confirmed its leader.
         """

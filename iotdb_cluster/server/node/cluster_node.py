@@ -20,6 +20,8 @@ from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.own_membership import OwnMembership
 from iotdb_cluster.cluster.controllers.own_zone import OwnZone
+from iotdb_cluster.cluster.controllers.predecessors import Predecessors
+from iotdb_cluster.cluster.controllers.readiness import Readiness
 from iotdb_cluster.cluster.controllers.repair import RepairController
 from iotdb_cluster.cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
@@ -28,7 +30,7 @@ from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRoun
 from iotdb_cluster.cluster.controllers.retention.loop import run_retention
 from iotdb_cluster.cluster.controllers.retention.time_keeper import TimeKeeper
 from iotdb_cluster.cluster.controllers.start_files import StartFiles
-from iotdb_cluster.cluster.controllers.startup.bootstrap import Bootstrapper
+from iotdb_cluster.cluster.controllers.startup.bootstrap import Bootstrapper, ClusterExists
 from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
     GroupMaker,
@@ -38,6 +40,7 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
 )
 from iotdb_cluster.cluster.controllers.startup.joining import Joiner
 from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.controllers.unfit import cause_and_remedy
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import NodeHooks
@@ -54,7 +57,15 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient, LocalMem
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.cluster.replication.waiting import Proposal
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
-from iotdb_cluster.errors import Corruption, DirectoryUnfit, DiskNearlyFull, OutcomeUnknown, StartRefused, UnfitReplica
+from iotdb_cluster.errors import (
+    Corruption,
+    DirectoryUnfit,
+    DiskNearlyFull,
+    OutcomeUnknown,
+    RequestError,
+    StartRefused,
+    UnfitReplica,
+)
 from iotdb_cluster.metrics import Metrics
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.rpc.transport import Transport
@@ -63,12 +74,14 @@ from iotdb_cluster.server.node.reports.reporting import node_report
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
+from iotdb_cluster.server.requests.node_changes import NodeChanges
 from iotdb_cluster.server.requests.old_drop import CreationIndexes
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.server.services.peers.raft import ClusterPorts
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.logstore.earlier_node import set_node_aside
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.storage.partition.roster import Roster
@@ -79,7 +92,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId, is_host_name
+from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId, address_text, is_host_name
 from iotdb_cluster.types.introduction import Introduction
 from iotdb_cluster.types.passwords import Hasher, matches_secret
 from iotdb_cluster.types.precision import Precision
@@ -136,6 +149,12 @@ class ClusterNode:
         """Addresses from seed nodes and from entries that may not be applied yet. The meta state overrides them."""
         self._recovered: dict[GroupId, RecoveredGroup] = {}
         self.waits_for: dict[str, str] = {}
+        self._obstacle: str | None = None
+        self._options = StartOptions()
+        self._exit = removed
+        self._stays_out = False
+        """The node was removed before this start. It has no groups, and only responds to probes and to `rejoin`."""
+        self._rejoins = False
         self.failing_processes: Callable[[], tuple[ProcessReport, ...]] = tuple
         """Set by `NodeProcess`, which runs the processes beside the node."""
         self.watch_name: Callable[[str], str | None] = lambda name: None
@@ -184,7 +203,9 @@ class ClusterNode:
         )
         self._move_progress = MoveProgress(self.cluster, self.groups, self.copies)
         self._move_targets = MoveTargets(self.cluster, self.groups)
-        for part in (self._control, OwnZone(self.context, self.cluster), self._move_progress, self._move_targets):
+        self._readiness = Readiness(*shared)
+        own_zone = OwnZone(self.context, self.cluster)
+        for part in (self._control, own_zone, self._move_progress, self._move_targets, self._readiness):
             self.context.runtime.after_turns(part.after_turn)
 
     def _group_maker(self, store_settings: StoreSettings) -> GroupMaker:
@@ -253,6 +274,10 @@ class ClusterNode:
         )
         return replace(
             report,
+            groups=tuple(replace(each, leaderless_ms=self._leaderless_ms(each.header)) for each in report.groups),
+            obstacle=self._obstacle,
+            is_removed=self._stays_out,
+            start_backlog=self._readiness.backlog,
             called_by=self._other_clusters.callers,
             is_stopping=self.is_stopping,
             start_files=self._start_files.reports(),
@@ -262,6 +287,9 @@ class ClusterNode:
             snapshots=self._maker.hooks.receiver.reports(),
             failing_processes=self.failing_processes(),
         )
+
+    def _leaderless_ms(self, header: NodeId | None) -> int | None:
+        return self._readiness.leaderless_ms(META_GROUP if header is None else GroupId(header))
 
     def _name_troubles(self) -> tuple[str, ...]:
         """Until a node has heard a leader, only its log may name the members."""
@@ -274,13 +302,12 @@ class ClusterNode:
 
     # -- the start ---------------------------------------------------------------------------------------------------
 
-    def open(self, *, joins: bool = False) -> None:
-        """Read the directory and make its groups; raises `StartRefused` or `Corruption`.
-
-        With `joins`, a node without a cluster will join an existing one. The directory stores this choice.
-        """
+    def open(self, options: StartOptions) -> None:
+        """Read the directory and make its groups; raises `StartRefused` or `Corruption`."""
+        self._options = options
+        self.introductions.replaces = options.replaces
         try:
-            self._open(joins=joins)
+            self._open(joins=options.joins)
         except Corruption as damage:
             raise with_advice(damage, self._settings.data_dir) from damage
 
@@ -294,6 +321,9 @@ class ClusterNode:
             identity = self._identity.create(self._new_identifier(IDENTIFIERS), address, joins=joins)
         if identity.cluster_id is not None:
             self._check_address(identity.address, address)
+        if self._options.is_auto and identity.tombstone is not None and identity.unfit is None:
+            self._stay_out()
+            return
         self._identity.check_may_start()
         manifests = read_manifests(self.context.disk)
         if joins:
@@ -316,6 +346,16 @@ class ClusterNode:
         # Record the start only now. Otherwise, refused starts would fill the list that `hello` sends.
         self._identity.record_start(self.context.draw(0, MAX_START_RANDOM), address)
         log.info("node_opened", node=str(self.context.me), groups=len(self.groups), blind=identity.cluster_id is None)
+
+    def _stay_out(self) -> None:
+        """A platform would start a node that exits again and again."""
+        self._stays_out = True
+        self._become(self.identity.identifier)
+        self.context.runtime.journal.recover()  # Turns need the log.
+        self.set_obstacle(
+            f"node {self.identity.identifier} was removed from its cluster, and stays out. "
+            f"'iotdb-cluster rejoin {address_text(self.context.me.meta_address)}' lets it join as a new node"
+        )
 
     def _open_meta(self, meta: RecoveredGroup | None) -> None:
         identity = self.identity
@@ -353,11 +393,43 @@ class ClusterNode:
 
         Returns when the node is removed, or after `end`. Raises `StartRefused` if it has no place in the cluster.
         """
+        if self._stays_out:
+            await self._end
+            return
         if not self.cluster.state.is_bootstrapped and self.identity.cluster_id is None:
-            parts = (self.context, self.cluster, self.introductions, self._other_clusters, self)
-            first_start = Joiner(*parts) if self.identity.joins else Bootstrapper(*parts)
-            await first_start.run(self._end)
-        await self._membership.run(self._end)
+            await self._enter_cluster()
+        predecessors = Predecessors(self.context, self.cluster, self, self._options, self._remove_member)
+        await self._membership.run(self._end, predecessors)
+
+    async def _enter_cluster(self) -> None:
+        """With `is_auto`, the node joins wherever a guard of the bootstrap would tell a person to."""
+        parts = (self.context, self.cluster, self.introductions, self._other_clusters, self)
+        joiner = Joiner(*parts, self._options)
+        if self.identity.joins:
+            await joiner.run(self._end)
+            return
+        try:
+            await Bootstrapper(*parts).run(self._end)
+        except ClusterExists:
+            if not self._options.is_auto or self._has_entries:
+                raise
+            self.waits_for = {}
+            await joiner.run(self._end)
+
+    @property
+    def _has_entries(self) -> bool:
+        return self.cluster.member is not None and self.cluster.member.raft.last_id != BEFORE_FIRST
+
+    async def _remove_member(self, member: Node) -> int:
+        changes = NodeChanges(
+            self.context, self.cluster, self.group_client, self.introductions, self._control.reachability
+        )
+        return await changes.remove(*member.meta_address, member.identifier, self.context.me.ip)
+
+    def set_obstacle(self, obstacle: str | None) -> None:
+        if obstacle is not None and obstacle != self._obstacle:
+            log.warning("node_waits", reason=obstacle)
+        self._obstacle = obstacle
 
     async def move_slots(self) -> None:
         """Copy the slots that move to this node; runs beside `live`, and returns soon after `end`."""
@@ -415,6 +487,10 @@ class ClusterNode:
 
     def close(self) -> None:
         self.context.runtime.journal.close()
+        if self._rejoins:
+            successor = Identity(self._new_identifier(IDENTIFIERS), self.identity.address, joins=True)
+            aside = set_node_aside(self.context.disk, self.identity.identifier, successor)
+            log.info("earlier_node_set_aside", directory=aside)
 
     def _check_address(self, known: LocalAddress, given: LocalAddress) -> None:
         if (known.ip, known.meta_port, known.data_port) != (given.ip, given.meta_port, given.data_port):
@@ -470,12 +546,29 @@ class ClusterNode:
 
     def _take_new_identifier(self, among: range) -> None:
         assert self.cluster.member is not None, "a joining node has an empty member of the meta group"
-        raft = self.cluster.member.raft
-        if self.identity.cluster_id is None and raft.last_id == BEFORE_FIRST:
+        if self.identity.cluster_id is None and not self._has_entries:
+            kept = self._empty_meta_log()
             self.cluster.member = None
             self.regenerate_identifier(among)
-            kept = RecoveredGroup(True, raft.hard_state, BEFORE_FIRST, None, (), None)
             self._set_meta(self._maker.meta(kept, frozenset(), bootstrapped=True))
+
+    async def begin_joining(self) -> None:
+        if not self.identity.joins and not await self.context.runtime.run_in_turn(self._begin_joining):
+            raise StartRefused("this directory has begun to bootstrap a cluster, so it cannot join another one")
+
+    def _begin_joining(self) -> bool:
+        if self._has_entries:
+            return False
+        self._identity.join()
+        self._hints = {}
+        self._set_meta(self._maker.meta(self._empty_meta_log(), frozenset(), bootstrapped=True))
+        return True
+
+    def _empty_meta_log(self) -> RecoveredGroup | None:
+        """The log of a node without entries, for a new member. It keeps term and vote."""
+        if self.cluster.member is None:
+            return self._recovered.get(META_GROUP)
+        return RecoveredGroup(True, self.cluster.member.raft.hard_state, BEFORE_FIRST, None, (), None)
 
     def propose_bootstrap(self) -> None:
         cluster_id = bytes(self.context.draw(0, 255) for _ in range(16))
@@ -553,3 +646,12 @@ class ClusterNode:
 
     def removed(self, meta_index: int) -> None:
         self._membership.removed(meta_index)
+
+    def rejoin(self) -> None:
+        """The files move in `close`, when nothing uses them any more. The next start then joins."""
+        if not self._stays_out:
+            raise RequestError(
+                f"{self.context.me} was not removed. To replace it, stop it, and run 'iotdb-cluster rejoin' there"
+            )
+        self._rejoins = True
+        self._exit("the node joins its cluster again, as a new node")

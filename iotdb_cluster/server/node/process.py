@@ -16,6 +16,7 @@ import structlog
 from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.startup.group_maker import store_settings
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.replication.runtime import Runtime
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.metrics import Metrics
@@ -59,7 +60,6 @@ from iotdb_cluster.system.machine_memory import LargeQueries, read_memory
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.identity import NodeId
 from iotdb_cluster.types.passwords import Hasher
 from iotdb_cluster.types.report import ProcessReport
 from iotdb_cluster.types.sizes import MIB
@@ -83,7 +83,7 @@ STOP_LEAST_S = 0.2
 
 
 class NodeProcess:
-    """A running node. With `joins`, it asks its seed nodes to add it to their cluster, in place of `replaces`.
+    """A running node.
 
     `show_end` is called with the reason when the node exits, unless a signal has stopped it.
     With a `gateway`, the node has processes beside it: the gateway, and that of the PostgreSQL port.
@@ -92,14 +92,13 @@ class NodeProcess:
     def __init__(
         self,
         settings: Settings,
+        options: StartOptions,
         *,
-        joins: bool = False,
-        replaces: NodeId | None = None,
         gateway: GatewaySupervisor | None = None,
         show_end: Callable[[str], None] = lambda reason: None,
     ) -> None:
         self._settings = settings
-        self._joins = joins
+        self._options = options
         self._gateway = gateway
         self._gateway_key = new_secret()
         self._is_stopping = threading.Event()
@@ -117,7 +116,6 @@ class NodeProcess:
         self._transport = PeerTransport(self._new_connector(codec, draw))
         self._background = Background(self._end.fault, return_freed_memory)
         self._node: ClusterNode = self._new_node(draw)
-        self._node.introductions.replaces = replaces
         self._seen = SeenMembers(Path(settings.data_dir))
         self._attach_machine()
         self._sql_link = SqlProcessLink()
@@ -238,7 +236,7 @@ class NodeProcess:
     def run(self, ready: Callable[[], None] | None) -> int:
         """Serve until a signal, a fault or the cluster stops the node. Return the exit status."""
         self._disk.probe_free_space(probe_bytes(self._settings.disk_reserve_mb))
-        self._node.open(joins=self._joins)
+        self._node.open(self._options)
         # These objects live as long as the process, so the garbage collector need not look at them again.
         gc.freeze()
         self._background.start()
@@ -272,6 +270,11 @@ class NodeProcess:
         self._stop(in_good_order=status == 0)
         return status
 
+    @property
+    def starts_again(self) -> bool:
+        """True once the node ends to go on in another way: as a removed node, or as the new one after that."""
+        return self._options.is_auto and self._end.is_removal
+
     def stop(self, reason: str) -> None:
         self._end.stop(reason)
 
@@ -291,7 +294,8 @@ class NodeProcess:
 
     def _stop(self, *, in_good_order: bool) -> None:
         self._is_stopping.set()
-        notify("STOPPING=1")
+        if not self.starts_again:
+            notify("STOPPING=1")
         ends_at_s = time.monotonic() + STOP_ALL_S
         self._node.end()
         if in_good_order:
@@ -337,15 +341,18 @@ class NodeProcess:
             server.drain(max(0.0, ends_at_s - time.monotonic()))
 
 
-def run_node(settings: Settings, ready: Callable[[], None] | None = None, **options: Any) -> int:
+def run_node(
+    settings: Settings, options: StartOptions, ready: Callable[[], None] | None = None, **more: Any
+) -> int | None:
     """Run a node until it ends; returns its exit status (docs/deploy.md). Raises `StartRefused` or a `Fault`.
 
-    `options` are those of `NodeProcess`.
+    None means that the program must start again. `more` are the arguments of `NodeProcess`.
     """
     keep_freed_memory()
     warn_without_lock()
     allow_open_files()
-    process = NodeProcess(settings, **options)
+    process = NodeProcess(settings, options, **more)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda received, _: process.stop(signal.Signals(received).name))
-    return process.run(ready)
+    status = process.run(ready)
+    return None if process.starts_again else status

@@ -171,17 +171,27 @@ class Shutdown:
         # A signal may come while the main thread handles another one, which a lock would not survive. `put` does.
         self._reasons: queue.SimpleQueue[tuple[int, str, Callable[[str], None]]] = queue.SimpleQueue()
         self.is_set = False
+        self._is_removed = False
+        self._has_other_reason = False
+
+    @property
+    def is_removal(self) -> bool:
+        """True if only `removed` has asked for the end. A signal counts even if it came later."""
+        return self._is_removed and not self._has_other_reason
 
     def stop(self, reason: str) -> None:
         """End the node because of a signal."""
+        self._has_other_reason = True
         self._end(0, reason, lambda reason: None)
 
     def removed(self, reason: str) -> None:
+        self._is_removed = True
         self._end(0, reason, self._show)
 
     def fault(self, error: BaseException) -> None:
         """End the node because of an error. Another start may help, unless the cluster has refused this node."""
         if not self.is_set:
+            self._has_other_reason = True
             if isinstance(error, ClusterError):
                 log.error("node_stops", fault=str(error))
             else:

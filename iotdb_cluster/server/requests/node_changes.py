@@ -124,7 +124,7 @@ class NodeChanges:
                 return AGREE
             if not is_entered:
                 # Another removal may have come first, so each attempt checks the size again.
-                nodes = [target] if target else [node for node in roster.nodes if node.meta_address == (ip, meta_port)]
+                nodes = [target] if target else _candidates(roster, (ip, meta_port), identifier)
                 refusal = _refusal(roster, nodes)
                 if refusal is not None and is_current:
                     return refusal
@@ -209,6 +209,13 @@ def _addition(state: MetaState, new: Introduction) -> Payload | None:
     ring, place = state.zones.planned_ring(roster, arrival.replaced), Place(node.identifier, zone_of(new.zone, node.ip))
     is_best = is_best_place(ring, place, roster.table.replica_num, arrival.predecessor(roster))
     return arrival.payload(node) if is_best else None
+
+
+def _candidates(roster: Roster, meta_address: tuple[str, int], identifier: NodeId) -> list[Node]:
+    """The nodes that a removal may mean. A request for a node that is gone must not hit its successor."""
+    if identifier in roster.tombstones:
+        return []
+    return [node for node in roster.nodes if node.meta_address == meta_address]
 
 
 def _refusal(roster: Roster, nodes: list[Node]) -> int | None:

@@ -29,7 +29,7 @@ from iotdb_cluster.types.dialect import ClientProtocol
 
 ANYONE, SESSION, NODE, MIRRORED = Access
 
-_OPERATOR_METHODS = ("report", "setReplicas", "resetPassword")
+_OPERATOR_METHODS = ("report", "setReplicas", "resetPassword", "rejoin")
 """The methods for callers with the secret that also accept the certificate of a client."""
 
 _REPLICATING = frozenset({"propose", "executeNonQueryPlan", "appendEntries", "appendEntry", "sendHeartBeat"})
@@ -77,6 +77,7 @@ def meta_service(parts: ClusterPorts) -> Service:
         "removeNode": Method(service.remove_node, MIRRORED),
         "setReplicas": Method(service.set_replicas, NODE),
         "resetPassword": Method(service.reset_password, NODE),
+        "rejoin": Method(service.rejoin, NODE),
         "queryNodeStatus": Method(service.query_node_status, ANYONE),
         "checkAlive": Method(service.check_alive, ANYONE),
     }

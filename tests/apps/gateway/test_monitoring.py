@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from iotdb_cluster.apps.gateway.monitoring import READY
+from iotdb_cluster.apps.gateway.health_checks import READY
 from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.errors import NoLeader
@@ -62,9 +62,33 @@ def test_what_makes_a_node_unready(report: Report) -> None:
     assert {"not_stopping": "the node stops"} == faults(replace(report, is_stopping=True))
     full = replace(report, disk_free_bytes=1, disk_reserve_bytes=2)
     assert {"disk_reserve": "1 bytes are free, disk_reserve_mb keeps 2"} == faults(full)
-    assert {"linearizable_read": "no majority of the meta group answers"} == faults(replace(report, quorum_ms=None))
-    orphans = replace(report, groups=tuple(replace(group, leader=None) for group in report.groups[:1]))
-    assert {"leaders": "no leader: meta"} == faults(orphans)
+    assert {"caught_up": "meta: 1 of 2"} == faults(replace(report, start_backlog="meta: 1 of 2"))
+
+
+@pytest.mark.parametrize("leaderless_ms", [None, 3_600_000])
+def test_a_node_without_a_leader_is_unready(report: Report, leaderless_ms: int | None) -> None:
+    meta = replace(report.meta, leader=None, leaderless_ms=leaderless_ms)
+    expected = {"leaders": "no leader: meta", "linearizable_read": "no majority of the meta group answers"}
+    assert expected == faults(replace(report, groups=(meta,), quorum_ms=None))
+
+
+def test_a_late_confirmation_counts_only_on_a_node_that_is_cut_off_or_takes_no_turns(report: Report) -> None:
+    late = replace(report, quorum_ms=None, groups=(replace(report.meta, leaderless_ms=0),))
+    assert {} == faults(late)
+    assert ["linearizable_read"] == list(faults(replace(late, cut_off_from=(7,))))
+    assert ["linearizable_read"] == list(faults(replace(late, groups=(replace(report.meta, leaderless_ms=60_000),))))
+
+
+def test_the_port_for_probes_tells_only_whether_they_pass(node: RunningNode) -> None:
+    port, nobody = free_ports(2)
+    probes = Http(f"http://127.0.0.1:{port}")
+    with gateway([node.client_address], probe_port=port):
+        for path in ("/livez", "/readyz", "/readyz?verbose"):
+            assert (200, b"ok\n") == ((answer := probes.get(path, headers={})).status, answer.body)
+        for path in ("/", "/metrics", "/health", "/ping", "/readyz/leaders", "/api/cluster"):
+            assert 404 == probes.get(path).status
+    with gateway([("127.0.0.1", nobody)], probe_port=port):
+        assert (503, b"failed\n") == ((answer := probes.get("/readyz", headers={})).status, answer.body)
 
 
 def test_reports_contain_no_names_of_databases(report: Report) -> None:

@@ -122,11 +122,12 @@ def test_the_extension_adds_the_same_calls_to_both_services_and_queries_to_that_
     shared = {"hello", "prove", "vote", "timeoutNow", "propose", "readIndex", "exile", "probe", "report", "checkLog"}
     queries = {"findSeries", "gather", "extent", "openRows", "fetchRows", "scanGroup", "lastPoints", "runningQueries"}
     queries |= {"offerStore", "pullMove", "nearlyFull", "committedHistory", "refusedWrites", "changedTimes"}
+    changes = {"findPlace", "setReplicas", "resetPassword", "rejoin"}
     described_methods = {}
     for name, mirrored in (("MetaExtension", "TSMetaService"), ("DataExtension", "TSDataService")):
         service = described_service(getattr(EXTENSION, name))
         assert mirrored == service["extends"]
-        added = shared | (queries if name == "DataExtension" else {"findPlace", "setReplicas", "resetPassword"})
+        added = shared | (queries if name == "DataExtension" else changes)
         assert added == set(service["methods"])
         assert added | set(SERVICES[mirrored].methods) == set(SERVICES[name].methods)
         described_methods[name] = {method: service["methods"][method] for method in shared}

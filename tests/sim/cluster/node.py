@@ -3,13 +3,14 @@
 import heapq
 from collections import deque
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any, NamedTuple
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers import repair
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.cluster.replication.runtime import Runtime, Steppable
 from iotdb_cluster.errors import ClusterError, Fault
@@ -242,6 +243,8 @@ class SimNode:
         self.refusal: str | None = None
         self.joins = False
         """Its next start asks to be added to the cluster."""
+        self.options = StartOptions()
+        """The other options of its next start."""
         self.moves: MoveSettings | None = None
         self.may_be_removed = False
         self.is_removed = False
@@ -419,7 +422,7 @@ class SimNode:
         self.process = process
         self._busy_until_us = 0
         try:
-            process.node.open(joins=self.joins)
+            process.node.open(replace(self.options, joins=self.joins))
         except SimulatedCrash as point:
             self.hardware.trace.note(self.place, "loses its power at", point)
             self.crash(power_loss=True)
@@ -488,10 +491,13 @@ class SimNode:
             await pause(Deadline.after(self.clock, DRAIN_POLL_MS))
 
     def was_removed(self, why: str) -> None:
-        """The cluster told the node to go; its process ends."""
+        """The cluster told the node to go; its process ends, or with `--auto` begins again."""
         if not self.may_be_removed:
             self.hardware.fault(f"{self.place} was told to go: {why}")
-        self.is_removed = True
+        if self.options.is_auto:
+            self._starts_again = True
+        else:
+            self.is_removed = True
         self.soon(self._stop)
 
     def _stop(self) -> None:

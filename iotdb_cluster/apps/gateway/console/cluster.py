@@ -5,7 +5,7 @@ from dataclasses import asdict, replace
 
 from starlette.responses import JSONResponse, Response
 
-from iotdb_cluster.apps.gateway.monitoring import READY
+from iotdb_cluster.apps.gateway.health_checks import READY
 from iotdb_cluster.apps.gateway.requests import Call
 from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.health.checks import OUTAGES

@@ -17,7 +17,10 @@ def not_bootstrapped(survey: Survey) -> Iterator[Finding]:
     if survey.awaits_bootstrap:
         own = address_text(survey.newest.node.meta_address)
         waits = "".join(f" {own} waits for {seed} ({why})." for seed, why in survey.newest.waits_for.items())
-        yield about_cluster(f"The cluster is not bootstrapped yet; all seed nodes have to run for that.{waits}")
+        if obstacle := survey.newest.obstacle:
+            yield about_cluster(f"{own} is in no cluster: {obstacle}.{waits}")
+        else:
+            yield about_cluster(f"The cluster is not bootstrapped yet; all seed nodes have to run for that.{waits}")
 
 
 def no_quorum(survey: Survey) -> Iterator[Finding]:

@@ -31,16 +31,6 @@ def remedy_for_loss(survey: Survey, node: Node) -> str:
     return f"{situation}. If it is lost for good, run '{removal}'"
 
 
-def group_that_needs(survey: Survey, node: NodeId) -> str | None:
-    """The name of a group that has no live majority without this node. Its last writes may be on no other one."""
-    others = survey.reports.keys() - {node}
-    for group in survey.needed_groups:
-        ends_with_node = group.header == node and not survey.newest.slots.get(node)
-        if node in group.voters and not ends_with_node and 2 * len(others & set(group.voters)) <= len(group.voters):
-            return group_name(group.header)
-    return None
-
-
 def _is_on_ring(survey: Survey, node: NodeId) -> bool:
     return survey.state_of(node) == "voter"
 

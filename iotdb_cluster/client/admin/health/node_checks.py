@@ -83,7 +83,11 @@ def called_by_other_cluster(survey: Survey) -> Iterator[Finding]:
 def emptied(survey: Survey) -> Iterator[Finding]:
     for node in survey.silent:
         stranger = _stranger_at(survey, node)
-        if stranger is not None and stranger.cluster_id is None:
+        if stranger is None or stranger.cluster_id is not None:
+            continue
+        if stranger.obstacle:
+            yield about_node(node, f"runs without the directory of node {node.identifier}: {stranger.obstacle}.")
+        else:
             yield about_node(
                 node,
                 f"runs with an empty data directory, instead of that of node {node.identifier}. Stop it. Put the "

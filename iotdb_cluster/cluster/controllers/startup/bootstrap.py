@@ -23,6 +23,10 @@ ASK_MS = 250
 """The pause between two rounds of questions to the seed nodes."""
 
 
+class ClusterExists(StartRefused):
+    """A node with an empty directory must not bootstrap a cluster. It could join one."""
+
+
 class Bootstrapper:
     """Asks the seed nodes who they are, until the first membership is known here."""
 
@@ -47,7 +51,7 @@ class Bootstrapper:
         """
         own = self._context.me.meta_address
         if own not in [(seed.ip, seed.meta_port) for seed in self._seeds]:
-            raise StartRefused(
+            raise ClusterExists(
                 f"{own[0]}:{own[1]} is not among seed_nodes ({self._context.settings.seed_nodes}): "
                 "a node that is to join a running cluster is started by 'iotdb-cluster add' or sbin/add-node.sh"
             )
@@ -105,7 +109,7 @@ class Bootstrapper:
         if peer.members and self._context.me.identifier not in [node.identifier for node in peer.members]:
             if (caller := self._others.as_caller(peer)) is not None:
                 raise _address_in_use(caller)
-            raise StartRefused(
+            raise ClusterExists(
                 f"{peer.node} belongs to a running cluster that does not know this node (identifier "
                 f"{self._context.me.identifier}): add it to the cluster instead of starting it as a seed "
                 "node, with 'iotdb-cluster add'"
@@ -143,8 +147,8 @@ class Bootstrapper:
             log.info("seed_node", address=address, status=what)
 
 
-def _address_in_use(caller: ForeignCaller) -> StartRefused:
-    return StartRefused(
+def _address_in_use(caller: ForeignCaller) -> ClusterExists:
+    return ClusterExists(
         f"this data directory is empty, but {caller.node} belongs to a cluster that has a member at this address. If "
         f"the directory of that member is lost, run '{caller.replace_command}', which needs a majority of that "
         "cluster. If it is not, check data_dir and that its disk is mounted. If that cluster is lost for good, stop "

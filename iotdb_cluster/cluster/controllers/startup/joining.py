@@ -5,6 +5,8 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
+from iotdb_cluster.cluster.controllers.startup.join_guard import JoinGuard
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -21,6 +23,16 @@ log = structlog.get_logger()
 ASK_MS = 500
 """The pause between two rounds of questions to the seed nodes."""
 
+NO_CLUSTER = (
+    "this node waits to join a cluster, but no seed node responds as a member of one: start them, or name nodes that "
+    "run in seed_nodes. A new cluster needs a start of all seed nodes, with directories that have not tried to join"
+)
+NO_MAJORITY = (
+    "this node waits to join a cluster that has no majority: start the nodes that are off. If this machine had a "
+    "member, check data_dir, and that its volume is mounted. If a majority is lost for good, see 'After the loss of a "
+    "majority' in docs/recovery.md"
+)
+
 
 class Joiner:
     """Asks the seed nodes in turn to add this node, until its own copy of the meta log includes it.
@@ -30,13 +42,25 @@ class Joiner:
     """
 
     def __init__(
-        self, context: Context, cluster: ClusterView, introductions: Introductions, others: OtherClusters, node: OwnNode
+        self,
+        context: Context,
+        cluster: ClusterView,
+        introductions: Introductions,
+        others: OtherClusters,
+        node: OwnNode,
+        options: StartOptions,
     ) -> None:
         self._context = context
         self._cluster = cluster
         self._introductions = introductions
         self._others = others
         self._node = node
+        self._guard = JoinGuard(context, others) if options.is_auto else None
+        named = (*context.settings.seeds, *options.former_members)
+        addresses = dict.fromkeys((seed.ip, seed.meta_port) for seed in named)
+        self._seeds = [address for address in addresses if address != context.me.meta_address]
+        self._obstacle: str | None = None
+        """What has kept the node out in this round of questions."""
         self._is_removed = False
         self._has_found_cluster = False
         self._said: dict[tuple[str, int], str] = {}
@@ -46,13 +70,17 @@ class Joiner:
 
         Raises `StartRefused` if all seed nodes refuse it.
         """
-        own = self._context.me.meta_address
-        seeds = [(seed.ip, seed.meta_port) for seed in self._context.settings.seeds if (seed.ip, seed.meta_port) != own]
+        await self._ask_in_rounds(end)
+        self._node.set_obstacle(None)
+
+    async def _ask_in_rounds(self, end: Pending[None]) -> None:
+        seeds = self._seeds
         listening = Deadline.after(self._context.clock, self._context.settings.member_call_ms)
         asks_callers = not seeds
         while not self._is_in and not end.done:
             refusals: list[str] = []
             was_heard = False
+            self._obstacle = NO_CLUSTER
             for seed in seeds:
                 refusal, is_welcome = await self._ask(*seed)
                 was_heard = was_heard or is_welcome
@@ -71,6 +99,7 @@ class Joiner:
                         "seed_nodes names no other node, and no cluster calls this address: it must name nodes of the "
                         "cluster that is to be joined"
                     )
+            self._node.set_obstacle(None if self._cluster.state.is_bootstrapped else self._obstacle)
             await pause(Deadline.after(self._context.clock, ASK_MS), end)
 
     async def _calling_members(self) -> list[tuple[str, int]]:
@@ -108,15 +137,27 @@ class Joiner:
             return None, True
         self._has_found_cluster = True
         try:
-            await self._ask_to_be_added(peer)
+            if await self._may_join(peer):
+                await self._ask_to_be_added(peer)
         except RemoteError as refusal:
             self._say(ip, meta_port, refusal.message)
         except RequestError as error:
             self._say(ip, meta_port, f"no answer: {error.message}")
         return None, True
 
+    async def _may_join(self, peer: Introduction) -> bool:
+        """Raises `RequestError` if the seed node cannot tell."""
+        if self._guard is None:
+            self._obstacle = None
+            return True
+        if self._obstacle == NO_CLUSTER:
+            self._obstacle = NO_MAJORITY
+        self._obstacle = await self._guard.obstacle(peer, self._seeds)
+        return self._obstacle is None
+
     async def _ask_to_be_added(self, peer: Introduction) -> None:
         context, seed = self._context, peer.node
+        await self._node.begin_joining()
         answer, table = await context.peers.add_node(seed, context.me)
         self._say(*seed.meta_address, f"{seed} answers {answer}")
         if answer == IDENTIFIER_CONFLICT:

@@ -55,6 +55,8 @@ def command(settings: Settings, *, has_pg_port: bool = False) -> list[str]:
     arguments = ["--until-input-ends", "--host", settings.http_bind_address, "--port", str(settings.http_port)]
     for node in client_addresses(settings):
         arguments += ["--node", node]
+    if settings.http_probe_port:
+        arguments += ["--probe-port", str(settings.http_probe_port)]
     if has_pg_port:
         arguments += ["--pg-address", address_text((host_to_reach(settings.pg_bind_address), settings.pg_port))]
     if settings.http_tls_cert:

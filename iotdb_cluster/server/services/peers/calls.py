@@ -197,12 +197,15 @@ class PeerCalls:
     async def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Introduction:
         return await self.transport.introduce(ip, meta_port, timeout_ms)
 
-    async def confirmed_members(self, of: Node, timeout_ms: int) -> tuple[Node, ...]:
+    async def report_of(self, node: Node, timeout_ms: int) -> Report:
+        return Report.from_json((await self.transport.call_as_tool(node, "report", (), timeout_ms)).json)
+
+    async def confirmed_report(self, of: Node, timeout_ms: int) -> Report:
         index = await self.transport.call_as_tool(of, "requestCommitIndex", (None,), timeout_ms)
-        report = Report.from_json((await self.transport.call_as_tool(of, "report", (), timeout_ms)).json)
+        report = await self.report_of(of, timeout_ms)
         if report.meta is None or report.meta.last_applied < index:
             raise NotReady(f"{of} has not applied all {index} entries of its meta log yet")
-        return report.members
+        return report
 
     async def find_place(self, seed: Node, new: Introduction) -> range:
         arguments, timeout_ms = (nodes.introduction_struct(new),), self._settings.connection_time_out_ms

@@ -36,10 +36,14 @@ class MetaService(RaftService):
         return structs.IdentifierRange(first=identifiers[0], last=identifiers[-1])
 
     async def remove_node(self, struct: structs.Node, caller: Caller) -> int:
-        """Remove the node at this address; other fields are ignored, as in IoTDB 0.10."""
+        """Remove the node at this address. The identifier counts only if a node has or had it."""
         return await self._changes.remove(
             struct.ip, struct.metaPort, NodeId(struct.nodeIdentifier), host_of(caller.name)
         )
+
+    def rejoin(self, caller: Caller) -> None:
+        with audited("Rejoin", self._node.context.me, None, host_of(caller.name)):
+            self._parts.own.rejoin()
 
     async def set_replicas(self, count: int, caller: Caller) -> None:
         await self._changes.set_replicas(count, host_of(caller.name))

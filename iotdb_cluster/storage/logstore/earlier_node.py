@@ -1,0 +1,46 @@
+"""Gives a directory to a new node, and keeps the files of the earlier one in a subdirectory. Nothing is deleted."""
+
+from collections.abc import Iterator
+from itertools import count
+
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, encode_identity
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.identity import NodeId
+
+OWN_DIRECTORIES = ("raft", "data", "repair", "damaged")
+"""They belong to the identity of a node, unlike its configuration and its logs.
+
+The log moves first. After a crash, the earlier node then refuses to start, and cannot take part without its data.
+"""
+OWN_FILES = (IDENTITY_FILE, *OWN_DIRECTORIES)
+
+
+def has_files_of_node(disk: Disk) -> bool:
+    return any(map(disk.exists, OWN_FILES))
+
+
+def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> str:
+    """Return the subdirectory with the earlier files. After a crash, a second call goes on with the same one.
+
+    `earlier` is None if the identity is missing or damaged. No node may use the directory meanwhile.
+    """
+    assert successor.joins, "a new cluster at the address of a member would be a second one"
+    present = [name for name in OWN_DIRECTORIES if disk.exists(name)]
+    aside = next(
+        each for each in _names(earlier) if not any(disk.exists(f"{each}/{name}") for name in (IDENTITY_FILE, *present))
+    )
+    for name in present:
+        disk.rename(name, f"{aside}/{name}")
+    if earlier is not None:
+        # A copy leaves no moment without an identity, in which the directory would look new.
+        disk.write_durably(f"{aside}/{IDENTITY_FILE}", disk.read(IDENTITY_FILE))
+    elif disk.exists(IDENTITY_FILE):
+        disk.rename(IDENTITY_FILE, f"{aside}/{IDENTITY_FILE}")
+    disk.write_durably(IDENTITY_FILE, encode_identity(successor))
+    return aside
+
+
+def _names(earlier: NodeId | None) -> Iterator[str]:
+    name = f"left-{'unknown' if earlier is None else earlier}"
+    yield name
+    yield from (f"{name}-{number}" for number in count(1))

@@ -1,0 +1,45 @@
+"""Decides whether a cluster can do without a member (docs/internals/life-cycle.md, "Replacing a node").
+
+A live majority of a group has every write that the group has acknowledged. Without one, the directory of the member may
+have the only copy.
+"""
+
+from collections.abc import Collection, Iterable
+
+from iotdb_cluster.types.identity import NodeId
+from iotdb_cluster.types.report import GroupReport, Report, group_name
+
+
+def group_that_needs(lost: Collection[NodeId], newest: Report, reports: Iterable[Report]) -> str | None:
+    """The name of a group in which a `lost` node votes, and which has no live majority without these nodes.
+
+    `newest` has the meta log, and `reports` are those of the members that respond. A member counts only for the groups
+    of which it shows an undamaged replica.
+    """
+    others = [report for report in reports if report.node.identifier not in lost]
+    for header in (None, *sorted(newest.slots)):
+        is_ending = header is not None and not newest.slots[header] and _leaves(header, lost, newest)
+        views = {report.node.identifier: view for report in others if (view := _replica_in(report, header))}
+        voters = _voters(header, newest, views.values())
+        if not is_ending and not voters.isdisjoint(lost) and 2 * len(voters & views.keys()) <= len(voters):
+            return group_name(header)
+    return None
+
+
+def _leaves(node: NodeId, lost: Collection[NodeId], newest: Report) -> bool:
+    return node in lost or newest.states.get(node) == "leaving"
+
+
+def _replica_in(report: Report, header: NodeId | None) -> GroupReport | None:
+    if header in report.damaged_groups:
+        return None
+    return next((view for view in report.groups if view.header == header and view.members), None)
+
+
+def _voters(header: NodeId | None, newest: Report, views: Collection[GroupReport]) -> set[NodeId]:
+    """The voters according to the member that knows most, or else according to the meta log."""
+    if views:
+        return set(max(views, key=lambda view: (view.commit_index, view.last_index)).members)
+    if header is None:
+        return {node for node, state in newest.states.items() if state == "voter"}
+    return set(newest.group_members.get(header, ()))

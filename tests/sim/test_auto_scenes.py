@@ -1,0 +1,348 @@
+"""Every machine starts its node with `--auto`, whatever it finds (docs/internals/life-cycle.md, "One command")."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from iotdb_cluster.cluster.controllers.startup.options import StartOptions
+from iotdb_cluster.cluster.replication.peers import REJECT
+from iotdb_cluster.settings import SeedNode
+from tests.sim.cluster.moving_scene import MovingScene
+from tests.sim.cluster.readiness import faults, until_faults, until_ready
+from tests.sim.test_one_cluster_scenes import GrownCluster, problems, watch_apart
+
+pytestmark = pytest.mark.slow
+
+AUTO = StartOptions(is_auto=True)
+LONG_MS = 15_000
+
+
+class AutoScene(MovingScene):
+    def __init__(self, nodes=3, **knobs):
+        super().__init__(nodes, **{"databases": 4, **knobs})
+        for node in self.nodes:
+            node.options = AUTO
+
+    def add_machine(self):
+        node = self.add(later_ms=1)
+        node.joins, node.options = False, AUTO
+        return node
+
+    def filled(self):
+        self.boot().write_everywhere()
+        return self
+
+    def start_without_volume(self, node):
+        """Returns the volume."""
+        volume = node.disk
+        self.wipe(node)
+        node.start()
+        return volume
+
+    def mount(self, node, volume):
+        node.crash(power_loss=False)
+        self.put_disk(node, volume)
+        node.start()
+
+    def members_now(self):
+        return set(self.growing.roster().nodes)
+
+    def remove_running(self, node):
+        old = self.remove(node)
+        self.until(lambda: node.is_alive and node.node.identity.tombstone and node.node.cluster.member is None)
+        return old
+
+    def ask_to_rejoin(self, node):
+        return self.do(lambda client: self.growing.operator.ask(node.host, "rejoin"))
+
+
+def me(node):
+    return node.node.context.me
+
+
+def contents(disk, directory):
+    return {path.removeprefix(directory): disk.read(path) for path in disk.files() if path.startswith(directory)}
+
+
+# -- bootstrap and join ------------------------------------------------------------------------------------------------
+
+
+def test_seed_nodes_bootstrap_and_further_machines_join_although_all_start_at_once():
+    scene = AutoScene()
+    added = [scene.add_machine() for _ in range(2)]
+    scene.run_ms(3_000)
+    assert ["this node waits to join"] * 2 == [faults(node)["cluster_known"][:23] for node in added]
+    for node in scene.nodes[:3]:
+        node.start()
+    for node in scene.nodes:
+        until_ready(scene, node)
+    scene.balanced()
+    assert {me(node) for node in scene.nodes} == scene.members_now()
+
+
+@pytest.mark.long
+def test_a_node_that_only_waited_can_still_bootstrap_once_it_is_a_seed_node():
+    scene = AutoScene()
+    mistaken = scene.nodes[0]
+    right = mistaken.settings
+    mistaken.settings = replace(right, seed_nodes="10.0.0.2:9003:40010,10.0.0.3:9003:40010")
+    mistaken.start()
+    scene.run_ms(3_000)
+    mistaken.crash(power_loss=False)
+    mistaken.settings = right
+    scene.filled()
+
+
+@pytest.mark.long
+def test_a_new_node_joins_although_its_longer_list_of_seed_nodes_names_itself():
+    scene = AutoScene().filled()
+    node = scene.add_machine()
+    node.settings = replace(node.settings, seed_nodes=f"{node.settings.seed_nodes},{node.host}:9003:40010")
+    until_ready(scene, node)
+    assert me(node) in scene.members_now()
+
+
+# -- an empty directory at the address of a member ---------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("nodes", [3, pytest.param(4, marks=pytest.mark.long)])
+def test_a_node_without_its_volume_replaces_its_predecessor_and_only_then_is_ready(nodes):
+    scene = AutoScene(nodes).filled()
+    node, other, *_ = scene.nodes
+    lost = me(node)
+    scene.start_without_volume(node)
+    until_ready(scene, node)
+    scene.crash(other)
+    scene.write_everywhere()
+    other.start()
+    scene.balanced()
+    assert lost not in scene.members_now()
+    scene.check_everything()
+
+
+@pytest.mark.long
+def test_a_successor_that_restarts_goes_on_with_the_removal():
+    scene = AutoScene().filled()
+    node = scene.nodes[0]
+    lost = me(node)
+    scene.start_without_volume(node)
+    scene.until(lambda: scene.is_known(node))
+    node.crash(power_loss=True)
+    scene.run_ms(3_000)
+    assert lost.identifier in scene.growing.roster().staying
+    node.start()
+    scene.balanced()
+    assert lost not in scene.members_now()
+
+
+@pytest.mark.parametrize("replica_num", [1, pytest.param(2, marks=pytest.mark.long)])
+def test_it_stays_out_while_the_volume_may_have_the_only_copy(replica_num):
+    """As a member it would be given slots, and keep them in a directory that the next start hides."""
+    scene = AutoScene(replica_num=replica_num).filled()
+    node, before = scene.nodes[0], scene.members_now()
+    volume = scene.start_without_volume(node)
+    scene.run_ms(LONG_MS)
+    assert before == scene.members_now()
+    assert "may have the only copy" in faults(node)["cluster_known"]
+    assert "volume is mounted" in problems(node)["not_bootstrapped"]
+    assert "volume is mounted" in "".join(problems(*reversed(scene.nodes)).values())
+    scene.mount(node, volume)
+    scene.check_everything()
+
+
+@pytest.mark.long
+def test_it_waits_for_a_member_that_is_off_and_then_replaces_its_predecessor():
+    """Five nodes keep a majority of the meta group, but not of a data group that has both."""
+    scene = AutoScene(5).filled()
+    before = scene.members_now()
+    node, off = (scene.at(member.ip) for member in scene.table.nodes[:2])
+    scene.crash(off)
+    scene.start_without_volume(node)
+    scene.run_ms(LONG_MS)
+    assert before == scene.members_now()
+    off.start()
+    until_ready(scene, node)
+
+
+def test_two_of_three_without_their_volumes_neither_bootstrap_nor_join():
+    scene = AutoScene().filled()
+    *empty, survivor = scene.nodes
+    survivor.crash(power_loss=True)
+    volumes = [scene.start_without_volume(node) for node in empty]
+    scene.run_ms(5_000)
+    survivor.start()
+    scene.run_ms(LONG_MS)
+    assert [None, None] == [node.node.identity.cluster_id for node in empty]
+    assert ["volume is mounted" in faults(node)["cluster_known"] for node in empty] == [True, True]
+    for node, volume in zip(empty, volumes, strict=True):
+        scene.mount(node, volume)
+    scene.check_everything()
+
+
+def test_a_volume_that_comes_back_in_time_calls_the_replacement_off():
+    scene = AutoScene().filled()
+    node, before = scene.nodes[0], scene.members_now()
+    volume = scene.start_without_volume(node)
+    scene.until(lambda: scene.is_known(node))
+    scene.mount(node, volume)
+    scene.balanced()
+    assert before == scene.members_now()
+    scene.check_everything()
+
+
+@pytest.mark.long
+def test_a_volume_that_comes_back_too_late_keeps_its_files_and_can_join_again():
+    scene = AutoScene().filled()
+    node = scene.nodes[0]
+    node.may_be_removed = True
+    scene.sql("FLUSH")
+    scene.run_ms(1_000)
+    volume = scene.start_without_volume(node)
+    scene.until(lambda: scene.is_known(node))
+    scene.balanced()
+    data = contents(volume, "data/")
+    assert data
+    scene.mount(node, volume)
+    until_faults(scene, node, lambda found: "was removed" in found.get("cluster_known", ""))
+    old = me(node)
+    assert scene.ask_to_rejoin(node) is None
+    until_ready(scene, node)
+    scene.balanced()
+    assert data == contents(volume, f"left-{old.identifier}/data/")
+    scene.check_everything()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", ["a", "b", "c", "d"])
+def test_an_empty_directory_replaces_both_a_leaving_node_and_its_lost_successor(seed):
+    """The volume came back after REMOVE_NODE. Its node cannot leave, because its groups wait for the successor."""
+    scene = AutoScene(seed=seed).filled()
+    node = scene.nodes[0]
+    first = me(node)
+    volume = scene.start_without_volume(node)
+    scene.until(lambda: first.identifier in scene.growing.roster().leaving)
+    scene.mount(node, volume)
+    scene.run_ms(LONG_MS)
+    assert "the node is leaving" == faults(node)["non_learner"]
+    scene.write_everywhere()
+    scene.start_without_volume(node)
+    until_ready(scene, node)
+    scene.balanced()
+    scene.check_everything()
+
+
+@pytest.mark.long
+def test_an_empty_node_with_the_name_of_a_living_member_removes_nobody():
+    scene = AutoScene().filled()
+    before, double = scene.members_now(), scene.add_machine()
+    double.settings = scene.nodes[0].settings
+    scene.run_ms(LONG_MS)
+    assert (before, None) == (scene.members_now(), double.node.identity.cluster_id)
+
+
+def test_a_removal_that_names_a_node_which_is_gone_spares_its_successor():
+    """The successor and a person may both ask for it."""
+    scene = AutoScene(4).filled()
+    node = scene.nodes[0]
+    lost = me(node)
+    scene.start_without_volume(node)
+    scene.until(lambda: lost not in scene.members_now())
+    scene.balanced()
+    scene.growing.operator.remove(lost)
+    scene.until(lambda: bool(scene.growing.operator.answers))
+    assert [(lost, REJECT)] == scene.growing.operator.answers
+
+
+@pytest.mark.long
+def test_the_only_seed_node_finds_its_cluster_by_the_members_that_call_it():
+    scene = GrownCluster()
+    scene.lose_first_disk()
+    scene.first.options = AUTO
+    scene.first.start()
+    until_ready(scene, scene.first)
+    scene.balanced()
+    scene.check_everything()
+
+
+@pytest.mark.long
+def test_replace_removes_a_living_node_at_another_address_by_the_same_step():
+    scene = MovingScene(databases=4).boot()
+    scene.write_everywhere()
+    old = scene.nodes[0]
+    old.may_be_removed = True
+    new = scene.add(later_ms=1)
+    new.options = StartOptions(replaces=me(old).identifier, removes_replaced=True)
+    scene.until(lambda: old.is_removed)
+    scene.balanced()
+    scene.check_everything()
+
+
+# -- a removed node ----------------------------------------------------------------------------------------------------
+
+
+def test_a_removed_node_stays_out_at_every_start_until_a_person_lets_it_join():
+    scene = AutoScene(4).filled()
+    node = scene.nodes[3]
+    assert "was not removed" in scene.ask_to_rejoin(node).message
+    old = scene.remove_running(node)
+    for _ in range(2):
+        scene.run_ms(5_000)
+        assert f"'iotdb-cluster rejoin {node.host}:9003'" in faults(node)["cluster_known"]
+        assert 3 == len(scene.members_now())
+        node.crash(power_loss=True)
+        node.start()
+    assert scene.ask_to_rejoin(node) is None
+    until_ready(scene, node)
+    assert me(node) != old and me(node) in scene.members_now()
+    scene.balanced()
+    scene.check_everything()
+
+
+@pytest.mark.long
+def test_the_only_seed_node_joins_again_through_the_members_that_it_knew():
+    """Nobody calls it any more, so with an empty directory it would bootstrap a second cluster."""
+    scene = GrownCluster(size=4)
+    first = scene.first
+    first.options = AUTO
+    AutoScene.remove_running(scene, first)
+    scene.run_ms(LONG_MS)
+    first.options = replace(AUTO, former_members=tuple(SeedNode(node.host, 9003, 40010) for node in scene.others))
+    assert AutoScene.ask_to_rejoin(scene, first) is None
+    until_ready(scene, first)
+    assert scene.others[0].node.identity.cluster_id == first.node.identity.cluster_id
+
+
+# -- doubts ------------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+def test_an_old_copy_is_refused_and_replaces_nobody():
+    scene = AutoScene().filled()
+    node, before = scene.nodes[0], scene.members_now()
+    copy = node.disk.copy(Random("copy"))
+    node.crash(power_loss=False)
+    node.start()
+    scene.settle()
+    node.may_be_refused, node.may_fail = True, 1
+    scene.mount(node, copy)
+    scene.until(lambda: not node.is_alive)
+    assert "old copy" in node.refusal
+    assert before == scene.members_now()
+    assert not any(path.startswith("left-") for path in copy.files())
+
+
+def test_an_empty_node_between_two_clusters_joins_neither():
+    """Its seed node has begun a second cluster, and a member of the real one still calls it."""
+    scene = GrownCluster()
+    scene.bootstrap_second_cluster()
+    node = scene.others[0]
+    scene.wipe(node)
+    scene.network.heal()
+    watch_apart(node)
+    node.settings = replace(node.settings, bootstrap_listen_ms=-1)
+    node.joins, node.options, node.may_be_refused = False, AUTO, True
+    node.start()
+    scene.until(lambda: not node.is_alive)
+    assert "it finds two" in node.refusal
+    assert 1 == len(scene.first.node.cluster.state.nodes)
