@@ -79,3 +79,9 @@ def test_each_source_file_that_an_internals_page_names_exists(texts):
 )
 def test_a_wrong_citation_is_found(comment):
     assert not all(map(leads_somewhere, citations_in(as_one_line(comment))))
+
+
+def test_the_life_of_a_node_names_tests_that_exist():
+    named = re.findall(r"`(test_\w+)` in \[\S+\]\(\.\./(\S+)\)", (PROJECT / "docs/thrift.md").read_text())
+    assert named
+    assert [] == [name for name, file in named if f"def {name}(" not in (PROJECT / file).read_text()]
