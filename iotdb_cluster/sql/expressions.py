@@ -110,6 +110,17 @@ def replaced(expression: Expression, parts: Mapping[MergedSeries, Expression]) -
     return replace(expression, arguments=tuple([replaced(argument, parts) for argument in expression.arguments]))
 
 
+def with_paths(expression: Expression, new_path: Callable[[str], str]) -> Expression:
+    """The expression with other series."""
+    if isinstance(expression, Call):
+        return replace(expression, arguments=tuple([with_paths(part, new_path) for part in expression.arguments]))
+    if isinstance(expression, MergedSeries):
+        return replace(expression, paths=tuple(map(new_path, expression.paths)))
+    if isinstance(expression, Path) and expression != END_OF_GROUP:
+        return Path(new_path(expression.path))
+    return expression
+
+
 def combinations(
     expression: Expression, choices: Callable[[Path], Sequence[Expression]], max_count: int
 ) -> list[Expression]:

@@ -62,6 +62,29 @@ class Rows:
         return np.logical_or.reduce(masks) if masks else np.zeros(len(self.times), np.bool_)
 
 
+@value
+class RowsByDevice:
+    """The rows of several devices, one device after the other."""
+
+    rows: Rows
+    ends: NDArray[np.int64]
+    """For each device, the position after its last row. A device may have no rows."""
+
+    def __len__(self) -> int:
+        return len(self.rows)
+
+    @property
+    def counts(self) -> NDArray[np.int64]:
+        return np.diff(self.ends, prepend=0)
+
+    def where(self, keep: Mask) -> "RowsByDevice":
+        """The rows at which `keep` is true."""
+        if keep.all():
+            return self
+        (kept,) = keep.nonzero()
+        return RowsByDevice(self.rows.take(kept), kept.searchsorted(self.ends))
+
+
 def empty_rows(data_types: Sequence[DataType]) -> Rows:
     """A batch without rows, with columns of these types."""
     return Rows(_NO_TIMES, tuple(map(_EMPTY.__getitem__, data_types)))

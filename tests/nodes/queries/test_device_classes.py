@@ -1,6 +1,6 @@
-"""A statement that is bound to samples of its devices has the answer that it has with all its series.
+"""Samples and batches of devices give the answer that each device gives when it is bound and computed by itself.
 
-`tests/random_sql` compares the latter with the oracle. Its databases are too small for classes.
+`tests/random_sql` compares such answers with an oracle.
 """
 
 import math
@@ -12,10 +12,13 @@ import pytest
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.server.query.plan import class_binder, device_aggregates
+from iotdb_cluster.server.query.aggregate import aggregate_scan
+from iotdb_cluster.server.query.plan import aggregate_planner, by_device, class_binder, planner
 from iotdb_cluster.server.query.plan.binder import Binder
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.scan import devices as device_scans
+from iotdb_cluster.server.query.scan import whole_devices
+from iotdb_cluster.server.query.scan.sources import Sources
 from tests.nodes.asking import rows
 
 HOUR = 3_600_000
@@ -26,7 +29,20 @@ KINDS = ("ab", "ab", "ba", "abc", "b", "ca")
 VALUES = {"a": range(-3, 9), "b": (-1.5, 0.25, 2.0, 7.5, 8.0, math.nan), "c": ("x", "y", "")}
 FUNCTIONS = ("count", "min_time", "max_time", "first_value", "last_value")
 OF_NUMBERS = (*FUNCTIONS, "sum", "avg", "min_value", "max_value", "extreme")
-CONDITIONS = ("a > 2", "b >= 2 OR a = 0", "b > 0 AND c != 'x'", "NOT b < 1", "a IN (1, 2, 3)", "a + b > 1")
+CONDITIONS = (
+    *("a > 2", "b >= 2 OR a = 0", "b > 0 AND c != 'x'", "NOT b < 1", "a IN (1, 2, 3)", "a + b > 1", "a > b"),
+    *("b IS NULL", "c LIKE 'x%' OR a < 0", f"a > 4 OR time > {TIMES[12]}", "diff(a) > 0", "a > 0 AND b * 2 < 9"),
+)
+EXPRESSIONS = (
+    *("a * 2", "a + b", "CASE WHEN a > 2 THEN c ELSE 'low' END", "upper(c)", "b IS NULL", "diff(a)", "derivative(b)"),
+    *("diff(a, 'ignoreNull'='false')", "top_k(b, 'k'='2')", "M4(a, 'windowSize'='6')", "change_points(c)"),
+)
+AGGREGATES = (
+    *("sum(a) + count(b)", "stddev(a)", "var_pop(*)", "max_by(c, a)", "min_by(time, b)", "mode(*)", "avg(a * b)"),
+    *("count_if(a > 1, keep >= 2)", "time_duration(b)", "max_time(a + b)", "sum(diff(a))", "diff(count(a))"),
+)
+ROW_GROUPS = ("SESSION(6h)", "VARIATION(a, 3)", "VARIATION(c)", "CONDITION(a > 1, KEEP >= 1)", "COUNT(b, 2)")
+ORDERS = ("TIME", "TIME DESC", "DEVICE DESC", "DEVICE, TIME DESC")
 PASSWORD = "viewer-secret"
 
 
@@ -55,17 +71,21 @@ def random_statement(random, db):
     def sometimes(share, *choices):
         return random.choice(choices) if random.random() < share else ""
 
-    form = random.choice(["rows", "device", "device", "device", "level", "level", "tags"])
+    form = random.choice(["rows", "rows", "device", "device", "device", "level", "level", "tags"])
     by_device = form in ("rows", "device")
     names = random.sample(["a", "b", "c", "*"], random.randint(1, 2))
     items = [f"{random.choice(OF_NUMBERS if name in 'ab' else FUNCTIONS)}({name})" for name in names]
     items = names if form == "rows" else items
-    items.append(sometimes(0.2, "a * 2" if form == "rows" else "sum(a) + count(b)"))
+    if extra := sometimes(0.6 if by_device else 0.3, *(EXPRESSIONS if form == "rows" else AGGREGATES)):
+        items = [*items[: random.randrange(2)], extra]
+    if form == "device" and random.random() < 0.05:
+        items = ["count_time(*)"]
     sources = random.choice([f"{db}.**", f"{db}.m.*.*", f"{db}.m.*.*", f"{db}.m.h1.*", f"{db}.m.h2.*, {db}.m.*.d1*"])
     times = sometimes(0.6, f"time >= {TIMES[8]}", f"time < {TIMES[3]}", "time < 5", f"time != {TIMES[5]}")
-    where = " AND ".join(f"({each})" for each in (times, sometimes(0.3 if by_device else 0.05, *CONDITIONS)) if each)
-    lengths = random.choice(["7h", "1d", "1d", "1mo", "30h", "5h, 10h"])
+    where = " AND ".join(f"({each})" for each in (times, sometimes(0.4 if by_device else 0.05, *CONDITIONS)) if each)
+    lengths = random.choice(["7h", "1d", "1d", "1mo", "30h", "5h, 10h", "12h, 8h", "2d, 1d"])
     windows = (f"([{START + HOUR}, {TIMES[-2]}), {lengths})", f"(({START}, {TIMES[-1]}], {lengths})")
+    windows += (random.choice(ROW_GROUPS),) * by_device
     merged = {"level": f"LEVEL = {random.choice(['1', '3', '2, 3', '4'])}", "tags": "TAGS(hall)"}.get(form)
     groups = ", ".join(filter(None, [sometimes(0.6 * (form != "rows"), *windows), merged]))
     by_value = "a DESC" if form == "rows" else "max_value(a) DESC"
@@ -74,20 +94,23 @@ def random_statement(random, db):
         where and f"WHERE {where}",
         groups and f"GROUP BY {groups}",
         sometimes(0.2 * (form in ("device", "level")), "HAVING count(a) > 1"),
-        sometimes(
-            0.4 * by_device, *[f"ORDER BY {key}" for key in ("TIME", "DEVICE DESC", "DEVICE, TIME DESC", by_value)]
-        ),
-        sometimes(0.2, "FILL(PREVIOUS)", "FILL(LINEAR)"),
+        sometimes(0.4 * by_device, *[f"ORDER BY {key}" for key in (*ORDERS, by_value, f"DEVICE, {by_value}")]),
+        sometimes(0.2, "FILL(PREVIOUS)", "FILL(LINEAR)", "FILL(PREVIOUS, 6h)", "FILL(4)"),
         sometimes(0.3 * (form != "tags"), "LIMIT 7", "LIMIT 20 OFFSET 9", "SLIMIT 1"),
         "ALIGN BY DEVICE" * by_device,
     ]
     return " ".join(filter(None, words))
 
 
+def rounded(cell):
+    """The last digits depend on the order of the additions."""
+    return float(f"{cell:.12g}") if isinstance(cell, float) else cell
+
+
 def outcome(session, statement):
     try:
         with session.query(statement) as result:
-            return [result.columns, *[repr(tuple(row)) for row in result]]
+            return [result.columns, *[repr([*map(rounded, row)]) for row in result]]
     except RequestError as error:
         return error.message
 
@@ -97,9 +120,9 @@ def outcome(session, statement):
 def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch):
     random, db = Random(seed), new_name()
     monkeypatch.setattr(class_binder, "MANY_MATCHES", 1)
-    monkeypatch.setattr(class_binder, "DEVICES_PER_CLASS", 1)
     if seed % 2:
-        monkeypatch.setattr(device_aggregates, "BATCH_CELLS", 300)
+        monkeypatch.setattr(by_device, "BLOCK_CELLS", 300)
+        monkeypatch.setattr(whole_devices, "BATCH_CELLS", 100)
         monkeypatch.setattr(device_scans, "PAGE_CELLS", 150)
     bound, sampled = ClassBinder.bound, []
 
@@ -123,7 +146,13 @@ def test_samples_give_the_answer_of_all_series(trio, new_name, seed, monkeypatch
         for _ in range(100):
             session, statement = random.choice(sessions), random_statement(random, db)
             monkeypatch.setattr(ClassBinder, "bound", without_samples)
-            expected = outcome(session, statement)
+            in_batches = outcome(session, statement)
+            with monkeypatch.context() as patch:
+                patch.setattr(planner, "device_scopes", lambda *arguments: None)
+                patch.setattr(aggregate_scan, "MANY_SERIES", 1_000)
+                patch.setattr(aggregate_planner, "can_scan", lambda node: False)
+                expected = outcome(session, statement)
+            assert expected == in_batches, (sessions.index(session), statement)
             monkeypatch.setattr(ClassBinder, "bound", noting_samples)
             assert expected == outcome(session, statement), (sessions.index(session), statement)
     assert sum(each is not None for each in sampled) >= 30
@@ -144,17 +173,19 @@ def line(node, new_name):
 @pytest.mark.parametrize(
     ("statement", "row_count", "series_count"),
     [
-        ("SELECT a FROM {}.** WHERE time > 1 ALIGN BY DEVICE", 3, 3),
+        ("SELECT a FROM {}.** WHERE time > 1 ALIGN BY DEVICE", 3, 1),
+        ("SELECT stddev(a * 2) FROM {}.** GROUP BY SESSION(1ms) ALIGN BY DEVICE", 200, 1),
         ("SELECT avg(a) FROM {}.** GROUP BY ([0, 4), 2ms) ALIGN BY DEVICE", 400, 1),
         ("SELECT count(a) FROM {}.** WHERE a > 5 ALIGN BY DEVICE", 200, 1),
         ("SELECT avg(a) FROM {}.** GROUP BY ([0, 4), 2ms), LEVEL = 1", 2, 1),
         ("SHOW DEVICES {}.** WHERE time > 1", 3, 0),
     ],
 )
-def test_only_samples_and_devices_with_rows_are_bound(line, statement, row_count, series_count, monkeypatch):
+def test_only_samples_are_bound_and_no_series_is_read_by_itself(line, statement, row_count, series_count, monkeypatch):
     session, db = line
     bind, series = Binder.bind, []
     monkeypatch.setattr(Binder, "bind", lambda self, found: series.extend(*found.values()) or bind(self, found))
+    monkeypatch.delattr(Sources, "read")
     assert row_count == len(rows(session, statement.format(db)))
     assert series_count == len(series)
 
@@ -172,11 +203,18 @@ def test_a_repeated_statement_sees_each_change_of_the_schema(line):
         assert counts == dict(rows(session, f"SELECT count(a) FROM {db}.* GROUP BY TAGS(hall)"))
 
 
-def test_a_sum_that_would_round_is_refused_without_blaming_the_sample(line):
+@pytest.mark.parametrize("item", ["sum(a)", "a + 0"])
+def test_a_refusal_names_its_device_and_not_the_sample(line, item):
     session, db = line
     session.execute(f"INSERT INTO {db}.d150(time, a) VALUES (3, {2**53 + 1})")
-    with pytest.raises(RequestError, match=r"sum\(a\): the result is DOUBLE"):
-        rows(session, f"SELECT sum(a) FROM {db}.* ALIGN BY DEVICE")
+    with pytest.raises(RequestError, match=r"d150\.a.*: the result is DOUBLE"):
+        rows(session, f"SELECT {item} FROM {db}.* ALIGN BY DEVICE")
+
+
+def test_the_newest_rows_are_found_behind_many_newer_ones_that_fail_the_condition(line):
+    session, db = line
+    found = rows(session, f"SELECT a FROM {db}.* WHERE a * 2 > 394 ORDER BY TIME DESC LIMIT 1 ALIGN BY DEVICE")
+    assert [(1, f"{db}.d198", 198)] == found
 
 
 @pytest.mark.parametrize(("value", "type_name"), [("'x'", "TEXT"), ("true", "BOOLEAN")])

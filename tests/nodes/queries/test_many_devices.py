@@ -3,6 +3,7 @@
 from contextlib import ExitStack
 from dataclasses import replace
 from random import Random
+from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
@@ -11,9 +12,10 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import RequestError, SlotMoving, Unsupported, ValueRefused
-from iotdb_cluster.server.query.plan import by_device, planner
+from iotdb_cluster.server.query.plan import planner
+from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.scan import devices as device_scans
-from iotdb_cluster.server.query.scan import listings, series_runs, sources
+from iotdb_cluster.server.query.scan import listings, series_runs, sources, whole_devices
 from iotdb_cluster.storage.columns import scan_progress
 from iotdb_cluster.types.devices import DeviceKind, DeviceScan, MeasurementTest, RowChoice, RowLimit
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_6
@@ -198,14 +200,14 @@ def test_align_by_device_has_the_same_rows_with_scans(trio, fleet, monkeypatch):
         "SELECT b FROM {} ORDER BY DEVICE DESC ALIGN BY DEVICE",
         "SELECT a, b FROM {} ORDER BY TIME LIMIT 30 ALIGN BY DEVICE",
     ]
-    scans, scan_devices = [], by_device.scan_devices
-    monkeypatch.setattr(by_device, "scan_devices", lambda *given: scans.append(1) or scan_devices(*given))
-    monkeypatch.setattr(by_device, "MANY_ROWS", 1)
+    scans, scan_devices = [], whole_devices.scan_devices
+    monkeypatch.setattr(whole_devices, "scan_devices", lambda *given: scans.append(1) or scan_devices(*given))
     in_one_batch = answers(trio, statements)
     assert len(scans) >= 2 * len(statements)
-    monkeypatch.setattr(by_device, "BATCH_CELLS", 60)
+    monkeypatch.setattr(whole_devices, "BATCH_CELLS", 60)
     in_small_batches = answers(trio, statements)
-    monkeypatch.setattr(by_device, "MANY_DEVICES", 1_000)
+    monkeypatch.setattr(planner, "device_scopes", lambda *given: None)
+    monkeypatch.setattr(ClassBinder, "bound", AsyncMock(return_value=None))
     assert answers(trio, statements) == in_one_batch == in_small_batches
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.protocol.payloads.filters import encode_filter
+from iotdb_cluster.server.query.aggregate import aggregate_scan
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.types.filters import Compare, CompareOp, FilterKind, Scalar, ValueClass
 from iotdb_cluster.types.formats import Feature
@@ -50,14 +51,15 @@ def statements(devices):
         f"SELECT count(v) FROM {devices[0]} WHERE v > 3",
         f"SELECT count(v), max_value(v) FROM {paths} GROUP BY DEVICE",
         f"SELECT count(v) FROM {paths} WHERE time > 100",
+        f"SELECT {every} FROM {paths} WHERE time < 3 OR time > 30 AND time != 35",
     ]
 
 
 @pytest.fixture(scope="module")
 def by_points(trio, devices):
-    """The answers when all points are pulled."""
+    """The answers when all points are pulled, as during an upgrade from a release without aggregates in scans."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(RemoteFragments, "windows", refuse)
+        patch.setattr(aggregate_scan, "can_scan", lambda node: False)
         return at_every_node(trio, statements(devices))
 
 
@@ -78,8 +80,8 @@ def test_every_node_gives_the_answer_that_pulled_points_give_and_pulls_none(trio
     assert 12 == found[0][0][2][0].count(40), "each device has 40 points"
 
 
-def test_too_many_windows_for_one_answer_are_gathered_from_points(trio, devices, monkeypatch):
-    monkeypatch.setattr(RemoteFragments, "windows", pulled)
+def test_very_many_windows_pull_no_points_either(trio, devices, monkeypatch):
+    monkeypatch.setattr(RemoteFragments, "open_rows", pulled)
     for node in trio:
         with logged_in(node) as session:
             found = ask(session, f"SELECT count(v) FROM {devices[0]} GROUP BY([0, 69999], 1ms)")
@@ -88,7 +90,7 @@ def test_too_many_windows_for_one_answer_are_gathered_from_points(trio, devices,
 
 
 def test_a_query_fails_if_no_member_answers(trio, devices, monkeypatch):
-    monkeypatch.setattr(RemoteFragments, "windows", refuse)
+    monkeypatch.setattr(RemoteFragments, "scan_devices", refuse)
     monkeypatch.setattr(RemoteFragments, "open_rows", refuse)
     for node in trio:
         with logged_in(node) as session:

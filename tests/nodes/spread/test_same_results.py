@@ -251,8 +251,8 @@ def test_a_query_begins_again_if_a_slot_moves_before_its_first_rows(nodes, db, m
         ("find_series", "SHOW DEVICES {}.**"),
         ("find_series", "SELECT a FROM {}.**"),
         ("open_rows", "SELECT a FROM {}.**"),
-        ("windows", "SELECT avg(a) FROM {}.**"),
-        ("windows", "SELECT LAST a FROM {}.**"),
+        ("scan_devices", "SELECT avg(a) FROM {}.**"),
+        ("scan_devices", "SELECT LAST a FROM {}.**"),
     ],
 )
 def test_groups_are_asked_at_the_same_time(sessions, db, call, question, monkeypatch):

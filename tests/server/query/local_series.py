@@ -1,7 +1,20 @@
-"""Series and windows for tests of aggregates."""
+"""Aggregators for the series of a store, without a node around it."""
 
-from iotdb_cluster.server.query.aggregate.local_series import WantedSeries
+from functools import partial
+
+import numpy as np
+
+from iotdb_cluster.server.query.aggregate.aggregators import SequentialAggregator, stored_aggregator
+from iotdb_cluster.server.query.aggregate.scan_aggregator import ScanAggregator
+from iotdb_cluster.server.query.aggregate.scan_plan import planned_scans
+from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
+from iotdb_cluster.server.query.scan.devices import PAGE_CELLS
+from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
+from iotdb_cluster.server.query.scan.store_pages import page_of_store
+from iotdb_cluster.storage.columns.scan_progress import ScanProgress
+from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits
 from iotdb_cluster.types.filters import And, Compare, CompareOp, FilterKind, Scalar, ValueClass
+from iotdb_cluster.types.paths import is_prefix
 from tests.server.query.guards import Unguarded
 
 GUARD = Unguarded()
@@ -12,5 +25,40 @@ def within(first: int, last: int) -> And:
     return And(Compare(CompareOp.GTEQ, FilterKind.TIME, low), Compare(CompareOp.LTEQ, FilterKind.TIME, high))
 
 
-def path_of(one: WantedSeries) -> str:
-    return f"{one.device}.{one.measurement}"
+def path_of(series) -> str:
+    return f"{series.device}.{series.key[0]}"
+
+
+class StoreCursor:
+    """A `DeviceCursor` for one database of a store."""
+
+    def __init__(self, store, database, cells, scan):
+        self._read = partial(page_of_store, store, database, limits=PageLimits(cells, 1 << 30), check=GUARD.check)
+        self._progress = ScanProgress(scan)
+
+    @property
+    def has_more(self):
+        return self._progress.has_more
+
+    async def next_page(self):
+        page = self._read(self._progress.request())
+        return self._progress.advance(np.arange(len(page.counts)), page, is_full=False), page
+
+
+def by_scans(store, wanted, bounds, page_cells=PAGE_CELLS):
+    condition = ScanCondition((bounds,), (), is_whole=True)
+    aggregators = []
+    for database in store.databases():
+        scans = planned_scans(series for series in wanted if is_prefix(database, series.device))
+        aggregators.append(ScanAggregator(partial(StoreCursor, store, database, page_cells), scans, condition))
+    return SequentialAggregator(aggregators)
+
+
+def by_readers(store, wanted, bounds, windows=None):
+    def aggregator(series):
+        path, data_type = path_of(series), series.key[1]
+        asked = WindowsOfSeries(path, data_type, within(*bounds), series.functions)
+        read, last_point = partial(store.open_series, path), partial(store.last_point, path, data_type)
+        return stored_aggregator(asked, series.position, windows, read, last_point, GUARD)
+
+    return SequentialAggregator(list(map(aggregator, wanted)))

@@ -22,7 +22,7 @@ class PointQuery:
         self._scene, self._node = scene, node
         running = QueryContext(1, context.clock, context.settings, "strong")
         self._catalog = CatalogReader(parts, running)
-        self._sources = Sources(parts, running, self._catalog.members)
+        self._sources = Sources(self._catalog.finder)
 
     def find(self, path: str) -> Sequence[KnownSeries]:
         """The series below a path."""

@@ -6,19 +6,16 @@ from random import Random
 from unittest.mock import patch
 
 from iotdb_cluster.server.query import result_bytes
-from iotdb_cluster.server.query.aggregate import local_aggregator
+from iotdb_cluster.server.query.aggregate import aggregate_scan
 from iotdb_cluster.server.query.functions import windows
-from iotdb_cluster.server.query.plan import by_device, class_binder, planner
+from iotdb_cluster.server.query.plan import class_binder, planner
 from iotdb_cluster.server.query.scan import devices, row_scan, series_runs, store_pages
 from iotdb_cluster.storage.columns import runs
 from iotdb_cluster.storage.timeseries.read import chunks
 
 THRESHOLDS = (
-    (local_aggregator, "MANY"),
-    (by_device, "MANY_DEVICES"),
-    (by_device, "MANY_ROWS"),
+    (aggregate_scan, "MANY_SERIES"),
     (class_binder, "MANY_MATCHES"),
-    (class_binder, "DEVICES_PER_CLASS"),
     (store_pages, "MANY_DEVICES"),
     (chunks, "FEW_RANGES"),
     (planner, "MANY_SERIES"),

@@ -1,18 +1,15 @@
 """Aggregates over the series of a store."""
 
 import asyncio
-from functools import partial
+from contextlib import closing
 
-from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS, stored_aggregator
-from iotdb_cluster.server.query.aggregate.local_aggregator import LocalAggregator
-from iotdb_cluster.server.query.aggregate.local_series import LocalSeries, WantedSeries
+from iotdb_cluster.server.query.aggregate.scan_plan import WantedSeries
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.windows import Grid
-from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.local_series import GUARD, path_of, within
+from tests.server.query.local_series import by_readers, by_scans, path_of
 from tests.storage.timeseries.timeseries_model import _ordered
 
 I, D, T = DataType.INT32, DataType.DOUBLE, DataType.TEXT  # noqa: E741
@@ -31,23 +28,13 @@ PLAIN = {
 
 def aggregated(store, types, functions, bounds=EVER, windows=None, *, together=True):
     """For each series and function, the results of the windows that have points."""
-    wanted = [
-        WantedSeries(at, *split_series(path), kind, frozenset(functions) - ({Function.SUM} if kind is T else set()))
-        for at, (path, kind) in enumerate(types.items())
-    ]
-    series, only_last, grid = LocalSeries(wanted), windows is None and functions == LAST_FUNCTIONS, Grid.of(windows)
-
-    def single(at):
-        one = WindowsOfSeries(path_of(wanted[at]), wanted[at].data_type, within(*bounds), wanted[at].functions)
-        read, last_point = partial(store.open_series, one.path), partial(store.last_point, one.path, one.data_type)
-        return stored_aggregator(one, at, windows, read, last_point, GUARD)
-
-    begin = partial(store.open_devices, series.devices, len(wanted))
-    many = LocalAggregator(begin, series, bounds, single, GUARD, only_last=only_last)
-    found = {}
-    for each in [many] if together else map(single, series.positions):
-        found |= asyncio.run(each.aggregate(grid))
-        each.close()
+    wanted = []
+    for position, (path, kind) in enumerate(types.items()):
+        device, name = split_series(path)
+        own = frozenset(functions) - ({Function.SUM} if kind is T else set())
+        wanted.append(WantedSeries(position, device, (name, kind), own))
+    with closing(by_scans(store, wanted, bounds) if together else by_readers(store, wanted, bounds, windows)) as reader:
+        found = asyncio.run(reader.aggregate(Grid.of(windows)))
     return {
         (path_of(one), function): found[at].result(function).values[found[at].alone.count > 0].tolist()
         for at, one in enumerate(wanted)

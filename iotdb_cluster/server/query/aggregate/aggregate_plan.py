@@ -1,9 +1,9 @@
 """What an aggregation needs to know of its series and functions. It is cached with the bound statement."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from iotdb_cluster.server.query.aggregate.local_series import LocalSeries, WantedSeries
+from iotdb_cluster.server.query.aggregate.scan_plan import PlannedScan, WantedSeries, planned_scans
 from iotdb_cluster.server.query.functions.aggregates import functions_for, prefers_nan
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, result_type
 from iotdb_cluster.server.query.rows import DataTypes
@@ -19,15 +19,6 @@ class StoredCall(NamedTuple):
     positions: tuple[int, ...]
     is_exact: bool = False
     """The result is refused if it may have rounded an integer."""
-
-
-class LocalPart(NamedTuple):
-    """The wanted series of the data groups that a query reads on this node."""
-
-    groups: tuple[GroupId, ...]
-    series: LocalSeries
-    devices: Mapping[GroupId, Mapping[str, KnownSeries]]
-    """The devices of each data group, each with one of its series."""
 
 
 class AggregatePlan:
@@ -54,30 +45,21 @@ class AggregatePlan:
         """The positions of the wanted series in each data group."""
         for position in self.wanted:
             self.groups.setdefault(series[position].group, []).append(position)
-        self._local: LocalPart | None = None
+        self._scans: dict[GroupId, Sequence[PlannedScan]] = {}
 
     @classmethod
     def of_each(cls, series: Sequence[KnownSeries], function: Function) -> "AggregatePlan":
         """One function of each series."""
         return cls(series, [StoredCall(function, (position,)) for position in range(len(series))])
 
-    def local_part(self, groups: tuple[GroupId, ...]) -> LocalPart:
-        """The part of the plan that concerns some data groups."""
-        known = self._local
-        if known is None or known.groups != groups:
-            known = self._local = self._part_of(groups)
-        return known
+    def scans_of(self, group: GroupId) -> Sequence[PlannedScan]:
+        """The scans for the wanted series of a data group."""
+        if group not in self._scans:
+            self._scans[group] = planned_scans(self.wanted_at(self.groups[group]))
+        return self._scans[group]
 
-    def _part_of(self, groups: tuple[GroupId, ...]) -> LocalPart:
-        series: list[WantedSeries] = []
-        of_device: dict[str, KnownSeries] = {}
-        for position in sorted([position for group in groups for position in self.groups[group]]):
-            known = self.series[position]
-            device, measurement = split_series(known.path)
-            series.append(WantedSeries(position, device, measurement, known.data_type, self.wanted[position]))
-            # If its slot has just moved, series of a device may name different groups. It is read in one of them.
-            of_device[device] = known
-        devices: dict[GroupId, dict[str, KnownSeries]] = {}
-        for device, known in of_device.items():
-            devices.setdefault(known.group, {})[device] = known
-        return LocalPart(groups, LocalSeries(series), devices)
+    def wanted_at(self, positions: Iterable[int]) -> Iterator[WantedSeries]:
+        for position in positions:
+            series = self.series[position]
+            device, measurement = split_series(series.path)
+            yield WantedSeries(position, device, (measurement, series.data_type), self.wanted[position])

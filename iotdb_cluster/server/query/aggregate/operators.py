@@ -17,11 +17,11 @@ from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.aggregates import accumulator, arguments_of, check_exact, prefer_numbers
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
 from iotdb_cluster.server.query.functions.partial_aggregates import SeriesAggregates, merged
-from iotdb_cluster.server.query.functions.sql_types import stored_type
+from iotdb_cluster.server.query.functions.sql_types import stored_as, stored_type
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range, value_test
-from iotdb_cluster.server.query.rows import Rows
+from iotdb_cluster.server.query.rows import Rows, RowsByDevice, empty_column
 from iotdb_cluster.sql.expressions import Call, Expression
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.storage.columns.frames import Column
@@ -43,7 +43,7 @@ def combine_aggregates(
     *,
     shows_last: bool,
 ) -> RowStream:
-    """Aggregate points where they are stored, and combine the partial results. The windows must not overlap.
+    """Aggregate points where they are stored, and combine the partial results.
 
     With `shows_last`, the time of a row is the last one of its window.
     """
@@ -66,9 +66,8 @@ async def results_of(
     grid: Grid,
     rules: Rules,
     found: Mapping[int, SeriesAggregates],
-    name_of: Callable[[str], str] = str,
 ) -> list[Column]:
-    """A column for each call, from the partial aggregates that were `found`. `name_of` names a series in refusals."""
+    """A column for each call, from the partial aggregates that were `found`."""
 
     async def of_numbers(call: StoredCall) -> Column:
         """Compute a call again without NaN. Partial results cannot tell: NaN is the greatest value on all nodes."""
@@ -85,7 +84,7 @@ async def results_of(
     for function, at, is_exact in plan.calls:
         together = found[at[0]] if len(at) == 1 else merged([found[each] for each in at])
         if is_exact:
-            check_exact(together, function, name_of(plan.series[at[0]].path))
+            check_exact(together, function, plan.series[at[0]].path)
         columns.append(together.result(function, rules.empty_sum_is_zero))
     if not rules.nan_is_greatest:
         for number in plan.greatest_decimals:
@@ -125,3 +124,23 @@ async def aggregate_rows(
     for each in found:
         guard.track_memory(each, 0)
     return Rows(times, (*columns, Column(groups.lasts)))
+
+
+def aggregate_batch(
+    rows: RowsByDevice, layout: Layout, calls: Sequence[Call], rules: Rules, guard: Guard, groups: Groups
+) -> list[Column]:
+    """As `aggregate_rows`, for all rows of several devices at once. The `groups` are given by the positions of rows."""
+    if not groups.count:
+        return [empty_column(0, stored_as(layout.kinds[call])) for call in calls]
+    batch = Batch(rows.rows, layout, rows.ends)
+    positions = np.arange(len(rows))
+    columns: list[Column] = []
+    for call in calls:
+        guard.check()
+        arguments = arguments_of(call)
+        types = [stored_type(argument, layout.kinds) for argument in arguments]
+        results = accumulator(call, types, groups, rules, batch.times)
+        if len(rows):
+            results.add(Rows(positions, tuple(map(batch.column, arguments, types))), None)
+        columns.append(results.result())
+    return columns

@@ -85,7 +85,7 @@ class MirroredReads:
             check_type(series[0].schema if series else None, asked.data_type)
             if condition is not None:
                 check_filter(condition, asked.data_type if series else None)
-            sources, times = Sources(self._node, context, finder.members), time_range(*time_bounds(condition))
+            sources, times = Sources(finder.finder), time_range(*time_bounds(condition))
             rows = scan_rows(sources, series, times, [0]) if series else Computed(types, ())
             found = self.points(asked, Mapped(rows, types, matching, sources.close), context)
             await found.pages.read_ahead_to_end()

@@ -12,8 +12,6 @@ from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.errors import MalformedInput, RequestError, ValueRefused
 from iotdb_cluster.protocol.payloads.schemas import encode_schemas
 from iotdb_cluster.server.query.aggregate.aggregators import Aggregator, SequentialAggregator, stored_aggregator
-from iotdb_cluster.server.query.aggregate.local_aggregator import local_aggregator
-from iotdb_cluster.server.query.aggregate.local_series import LocalSeries, WantedSeries
 from iotdb_cluster.server.query.context import Guard, QueryContext, QueryTooLarge
 from iotdb_cluster.server.query.fragments.open_rows import OpenRows
 from iotdb_cluster.server.query.fragments.series_checks import check_series
@@ -111,7 +109,10 @@ class Fragments:
         return encode_last_points(points, self._node.page_max_bytes)
 
     async def windows(self, request: calls.WindowsRequest) -> Sequence[bytes]:
-        """Partial aggregates of some series, encoded. If one series fails, the whole call does."""
+        """Partial aggregates of some series, encoded. If one series fails, the whole call does.
+
+        Only nodes up to 0.6.0 ask for this, during an upgrade. Later ones scan.
+        """
         grid = Grid.of(request.windows)
         if grid.count * len(request.series) > MAX_CELLS:
             raise QueryTooLarge(f"{grid.count} windows of {len(request.series)} series: {MAX_CELLS} go into one call")
@@ -231,16 +232,7 @@ async def _aggregate(
         last_point = partial(store.last_point, one.path, one.data_type)
         return stored_aggregator(one, position, grid.windows, read, last_point, guard)
 
-    by_condition: dict[Filter | None, list[WantedSeries]] = {}
-    for position, one in enumerate(series):
-        wanted = WantedSeries(position, *paths.split_series(one.path), one.data_type, one.functions)
-        by_condition.setdefault(one.condition, []).append(wanted)
-    aggregators: list[Aggregator] = []
-    for condition, members in by_condition.items():
-        local = LocalSeries(members)
-        begin = partial(store.open_devices, local.devices, len(members))
-        aggregators.append(local_aggregator(local, condition, grid.windows, begin, one_by_one, guard))
-    with closing(SequentialAggregator(aggregators)) as aggregator:
+    with closing(SequentialAggregator([*map(one_by_one, range(len(series)))])) as aggregator:
         return await aggregator.aggregate(grid)
 
 

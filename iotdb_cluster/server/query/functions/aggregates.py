@@ -4,6 +4,8 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
 
 from iotdb_cluster.server.query.functions.groups import satisfied
 from iotdb_cluster.server.query.functions.numbers import subtract
@@ -22,6 +24,7 @@ from iotdb_cluster.server.query.rows import Rows, concat_rows, empty_column, sca
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, MergedSeries, Path, Time, text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Times, Values
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -146,21 +149,27 @@ class Accumulator(Protocol):
         """The result of each group. Without values, counts are 0 and other results are null."""
 
 
-def accumulator(call: Call, types: Sequence[DataType], groups: Groups, rules: Rules) -> Accumulator:
-    """The accumulator of a call whose arguments have these types."""
+def accumulator(
+    call: Call, types: Sequence[DataType], groups: Groups, rules: Rules, times: Times | None = None
+) -> Accumulator:
+    """The accumulator of a call whose arguments have these types.
+
+    With `times`, the groups and the added rows have positions in the place of times, and these are the real ones.
+    """
     if call.name in _MOMENTS:
         return _Moments(call, groups)
     if call.name in _BY_ANOTHER:
         return _PickedBy(call, types, groups, rules)
     if call.name in ("mode", "count_if"):
         return _Collected(call, types, groups)
-    return _Standard(call, types[0], groups, rules)
+    return _Standard(call, types[0], groups, rules, times)
 
 
 class _Standard:
     size_bytes = 0
 
-    def __init__(self, call: Call, data_type: DataType, groups: Groups, rules: Rules) -> None:
+    def __init__(self, call: Call, data_type: DataType, groups: Groups, rules: Rules, times: Times | None) -> None:
+        self._times = times
         self._is_duration = call.name == "time_duration"
         self._function = Function(call.name) if call.name in STANDARD else Function.COUNT
         self._rules = rules
@@ -179,6 +188,8 @@ class _Standard:
 
     def result(self) -> Column:
         found = self._all
+        if self._times is not None and len(self._times):
+            found.min_time, found.max_time = self._times[found.min_time], self._times[found.max_time]
         if self._is_duration:
             return Column(found.max_time - found.min_time, found.count > 0)
         if self._exact is not None:
@@ -279,25 +290,48 @@ class _Collected:
         if self._call.name == "count_if":
             counts = np.zeros(self._groups.count, NATIVE[DataType.INT64])
             for rows in sources:  # A run ends with its series.
-                for group, values in self._values_of(rows.times, rows.columns[0].values):
-                    counts[group] += self._count_runs(values)
+                for numbers, truths, lengths in self._values_of(rows):
+                    counts[numbers] += self._run_counts(truths, lengths)
             return Column(counts)
         rows = concat_rows(sources, self._types)
         rows = rows.take(rows.times.argsort(kind="stable")) if len(sources) > 1 else rows
         column = empty_column(self._groups.count, self._types[0])
         assert column.valid is not None, "an empty column has a mask"
-        for group, values in self._values_of(rows.times, rows.columns[0].values):
-            _, firsts, counts = np.unique(values, return_index=True, return_counts=True)
-            column.values[group], column.valid[group] = values[firsts[counts == counts.max()].min()], True
+        for numbers, values, lengths in self._values_of(rows):
+            column.values[numbers] = values[_most_frequent(values, lengths)]
+            column.valid[numbers] = True
         return column
 
-    def _values_of(self, times: Times, values: Values) -> Iterator[tuple[int, Values]]:
-        for group, begin, end in zip(*[each.tolist() for each in self._groups.runs(times)], strict=True):
-            yield group, values[begin:end]
+    def _values_of(self, rows: Rows) -> Iterator[tuple[Positions, Values, Positions]]:
+        """Some groups with rows at a time: their numbers, the values of one after the other, and their lengths."""
+        numbers, begins, ends = self._groups.runs(rows.times)
+        for some, places, _, lengths in gathered(begins, ends):
+            yield numbers[some], rows.columns[0].values[places], lengths
 
-    def _count_runs(self, truths: Values) -> int:
-        """The number of runs in which the condition is true and whose length fulfils the rule `keep`."""
+    def _run_counts(self, truths: Values, lengths: Positions) -> Positions:
+        """For each group, the number of runs in which the condition is true and whose length fulfils `keep`."""
         keep = self._call.arguments[1]
-        edges = np.diff(np.concatenate(([0], truths.astype(np.int8), [0])))
-        lengths = np.flatnonzero(edges == -1) - np.flatnonzero(edges == 1)
-        return int(satisfied(str(keep.value) if isinstance(keep, Constant) else "", lengths).sum())
+        ends = lengths.cumsum()
+        is_first = np.append(True, truths[1:] != truths[:-1])
+        is_first[ends[:-1]] = True
+        (begins,) = is_first.nonzero()
+        rule = str(keep.value) if isinstance(keep, Constant) else ""
+        counted = begins[truths[begins] & satisfied(rule, np.diff(begins, append=len(truths)))]
+        return np.diff(counted.searchsorted(ends), prepend=0)
+
+
+def _most_frequent(values: Values, lengths: Positions) -> Positions:
+    """For each group of consecutive values, the first position of one that occurs most often."""
+    if values.dtype.kind == "f":
+        # Arrow compares the bits, but both zeros are one value, and so are all NaN.
+        values = np.where(np.isnan(values), np.nan, values + 0.0)
+    pairs = _codes_of(_codes_of(values) + np.arange(len(lengths)).repeat(lengths) * len(values))
+    ends = lengths.cumsum()
+    return best_places("greatest", np.bincount(pairs)[pairs], ends - lengths, ends)
+
+
+def _codes_of(values: Values) -> Positions:
+    """Equal values get the same number, which is below their count."""
+    array = pa.array(values, pa.large_binary() if values.dtype.hasobject else None)
+    codes: Positions = pc.dictionary_encode(array).indices.to_numpy()
+    return codes

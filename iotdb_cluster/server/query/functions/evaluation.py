@@ -6,6 +6,7 @@ SELECT, WHERE, HAVING, ORDER BY and GROUP BY all use it.
 import re
 from collections.abc import Mapping, Sequence
 from functools import reduce
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -15,11 +16,12 @@ import pyarrow.compute as pc
 from iotdb_cluster.server.query.functions.cast import ARROW_TYPES, cast
 from iotdb_cluster.server.query.functions.options import ExpressionRefused, flag
 from iotdb_cluster.server.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
-from iotdb_cluster.server.query.functions.series_functions import Series
+from iotdb_cluster.server.query.functions.series_functions import Results, Series
 from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
 from iotdb_cluster.server.query.rows import Rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
-from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.frames import Column, Mask, Points
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, object_array
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
@@ -59,10 +61,14 @@ def constant_value(expression: Expression) -> Value:
 
 
 class Batch:
-    """A batch of rows in which expressions can be evaluated. A part that occurs several times is computed once."""
+    """A batch of rows in which expressions can be evaluated. A part that occurs several times is computed once.
 
-    def __init__(self, rows: Rows, layout: "Layout") -> None:
+    If the rows are those of several devices, `ends` says where each one ends. No function looks beyond these borders.
+    """
+
+    def __init__(self, rows: Rows, layout: "Layout", ends: Positions | None = None) -> None:
         self.times = rows.times
+        self._ends = ends
         self._columns = dict(zip(layout.names, rows.columns, strict=False))
         self._kinds = layout.kinds
         self._nan_is_greatest = layout.nan_is_greatest
@@ -209,13 +215,23 @@ class Batch:
         kind = stored_type(call, self._kinds)
         column = self.column(call.arguments[0])
         places = np.arange(len(self.times)) if column.valid is None else np.flatnonzero(column.valid)
-        points = column.present(self.times)
-        chosen, values = SCALARS[call.name].run(call, Series(points.times, points.values, self._nan_is_greatest))
+        chosen, values = self._of_each_device(call, column.present(self.times), places)
         if not flag(call, "ignoreNull", default=True):
             # A null in the previous row makes the result null.
             is_next = places[chosen] == places[chosen - 1] + 1
             chosen, values = chosen[is_next], values[is_next]
         return _array(scattered(Column(values), places[chosen], len(self.times), kind), kind)
+
+    def _of_each_device(self, call: Call, points: Points, places: Positions) -> Results:
+        """Run a function on the points of each device. `places` has the row of each point."""
+        ends = [len(points)] if self._ends is None else places.searchsorted(self._ends).tolist()
+        chosen, values = [], []
+        for begin, end in [(begin, end) for begin, end in pairwise([0, *ends]) if begin < end] or [(0, 0)]:
+            series = Series(points.times[begin:end], points.values[begin:end], self._nan_is_greatest)
+            own_places, own_values = SCALARS[call.name].run(call, series)
+            chosen.append(own_places + begin if begin else own_places)
+            values.append(own_values)
+        return (chosen[0], values[0]) if len(chosen) == 1 else (np.concatenate(chosen), np.concatenate(values))
 
     def _full(self, array: Array) -> Array:
         return pa.repeat(array, len(self.times)) if isinstance(array, pa.Scalar) else array

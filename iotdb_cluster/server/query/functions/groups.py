@@ -1,5 +1,6 @@
 """GROUP BY: divides rows into sessions, or into runs of rows with similar values."""
 
+from itertools import pairwise
 from operator import eq, ge, gt, le, lt, ne
 
 import numpy as np
@@ -9,7 +10,8 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType
 from iotdb_cluster.server.query.functions.windows import Groups
 from iotdb_cluster.sql.tree import ConditionGroups, CountGroups, Grouping, SessionGroups, TimeGroups, VariationGroups
-from iotdb_cluster.storage.columns.frames import Column, Mask
+from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Times, Values
 
 _SIGNS = {">=": ge, "<=": le, ">": gt, "<": lt, "=": eq, "!=": ne}
@@ -25,35 +27,39 @@ def kept_rows(grouping: Grouping, control: Column | None) -> Mask | None:
     return control.valid
 
 
-def row_groups(grouping: Grouping, times: Times, control: Column | None, kind: SqlType | None) -> Groups:
-    """Divide rows into groups of consecutive rows."""
+def row_groups(
+    grouping: Grouping, times: Times, control: Column | None, kind: SqlType | None, ends: Positions
+) -> Groups:
+    """Divide rows into groups of consecutive ones, by their positions. The rows of each device end at one of `ends`."""
     count = len(times)
     if not count:
         return Groups(times, times)
+    row_counts = np.diff(ends, prepend=0)
+    firsts = (ends - row_counts)[row_counts > 0]
     keep = np.ones(0, np.bool_)
     match grouping:
         case SessionGroups(gap):
-            begins = _begins(np.diff(times).view(np.uint64) > gap)
+            begins = _begins(np.diff(times).view(np.uint64) > gap, firsts)
         case CountGroups(_, size):
-            begins = np.arange(0, count - size + 1, size)
-            return Groups(times[begins], times[begins + size - 1])
+            size = min(size, count + 1)
+            group_counts = row_counts // size
+            begins = (ends - row_counts).repeat(group_counts) + size * ranges(np.zeros_like(ends), group_counts)
+            return Groups(begins, begins + size - 1)
         case ConditionGroups(_, text):
             assert control is not None, "it has a condition"
             truths = control.values if control.valid is None else control.values & control.valid
-            begins = _begins(np.diff(truths.astype(np.int8)) != 0)
+            begins = _begins(truths[1:] != truths[:-1], firsts)
             lengths = np.diff(np.append(begins, count))
             keep = truths[begins] & satisfied(text, lengths)
         case VariationGroups(_, delta):
             assert control is not None, "it has a value"
             if delta and kind not in NUMBERS:
                 raise ExpressionRefused("Only support numeric type when delta != 0")
-            begins = _variations(control, delta)
+            begins = _variations(control, delta, firsts)
         case _:
             raise AssertionError("windows of time do not follow from rows")
-    ends = np.append(begins[1:], count) - 1
-    if len(keep):
-        begins, ends = begins[keep], ends[keep]
-    return Groups(times[begins], times[ends])
+    lasts = np.append(begins[1:], count) - 1
+    return Groups(begins[keep], lasts[keep]) if len(keep) else Groups(begins, lasts)
 
 
 def satisfied(keep: str, lengths: Values) -> Mask:
@@ -63,23 +69,30 @@ def satisfied(keep: str, lengths: Values) -> Mask:
     return found
 
 
-def _begins(is_break: Mask) -> Values:
+def _begins(is_break: Mask, firsts: Positions) -> Positions:
     """The first row of each group. `is_break` says for each row but the last whether a new group begins after it."""
-    return np.concatenate(([0], np.flatnonzero(is_break) + 1))
+    is_first = np.append(True, is_break)
+    is_first[firsts] = True
+    return np.flatnonzero(is_first)
 
 
-def _variations(control: Column, delta: float) -> Values:
+def _variations(control: Column, delta: float, firsts: Positions) -> Positions:
     values, valid = control.values, control.valid
     missing = np.zeros(len(values), np.bool_) if valid is None else ~valid
     if not delta:
         changed = differ(values[1:], values[:-1]) & ~(missing[1:] & missing[:-1]) | (missing[1:] != missing[:-1])
-        return _begins(changed)
-    # Each group compares with its own first value, so a group can only be found after the previous one.
+        return _begins(changed, firsts)
     # Null and NaN have no distance to a number, so each forms groups of its own.
-    sorts = np.where(missing, 2, is_nan(values)).tolist()
-    begins, head, head_sort = [0], values[0].item(), sorts[0]
-    for place, (value, sort) in enumerate(zip(values.tolist(), sorts, strict=True)):
-        if sort != head_sort or (not sort and abs(value - head) > delta):
-            begins.append(place)
-            head, head_sort = value, sort
+    sorts = np.where(missing, 2, is_nan(values))
+    stretches = _begins(sorts[1:] != sorts[:-1], firsts).tolist()
+    numbers = values.tolist()
+    begins: list[int] = []
+    for first, end in pairwise([*stretches, len(numbers)]):
+        begins.append(first)
+        head = numbers[first]
+        # Each group compares with its own first value, so a group can only be found after the previous one.
+        for place in () if sorts[first] else range(first + 1, end):
+            if abs(numbers[place] - head) > delta:
+                begins.append(place)
+                head = numbers[place]
     return np.array(begins)

@@ -19,8 +19,9 @@ def gathered(begins: Positions, ends: Positions) -> Iterator[tuple[Positions, Po
     if len(counts) == 1:
         yield np.zeros(1, np.int64), np.arange(begins[0], ends[0]), Runs(begins - begins, counts), counts
         return
-    cuts = np.flatnonzero(np.diff(counts.cumsum() // _GATHERED_VALUES)) + 1
-    batches = np.split(np.arange(len(counts)), cuts) if len(counts) else []
+    batches = [np.arange(len(counts))] if len(counts) else []
+    if counts.sum() > _GATHERED_VALUES:
+        batches = np.split(batches[0], np.flatnonzero(np.diff(counts.cumsum() // _GATHERED_VALUES)) + 1)
     for some in batches:
         after = counts[some].cumsum()
         yield some, ranges(begins[some], counts[some]), Runs(after - counts[some], after), counts[some]

@@ -74,15 +74,28 @@ def change_points(call: Call, points: Series) -> Results:
 def top_or_bottom(call: Call, points: Series) -> Results:
     """The `k` greatest or smallest values, in order of time. Of equal values, the earlier ones count."""
     count, values = integer(call, "k", 1, 1000), points.values
-    if call.name == "bottom_k":
-        order = np.argsort(values, kind="stable")
-    else:
-        order = len(values) - 1 - np.argsort(values[::-1], kind="stable")[::-1]
     is_number = ~is_nan(values)
-    if not points.nan_is_greatest and is_number.any():
-        order = order[is_number[order]]
-    places = np.sort(order[:count])
-    return places, values[places]
+    skips_nan = not points.nan_is_greatest and not is_number.all() and is_number.any()
+    if skips_nan:
+        values = values[is_number]
+    places = _first_ranks(values, count, is_top=call.name == "top_k")
+    return (np.flatnonzero(is_number)[places] if skips_nan else places), values[places]
+
+
+def _first_ranks(values: Values, count: int, *, is_top: bool) -> Values:
+    """The ascending positions of the greatest or smallest values. It needs no sort. NaN is the greatest value."""
+    if len(values) <= count:
+        return np.arange(len(values))
+    rank = len(values) - count if is_top else count - 1
+    border = np.partition(values, rank)[rank : rank + 1]
+    if is_nan(border)[0]:
+        is_tied = is_nan(values)
+        is_chosen = np.zeros(len(values), np.bool_) if is_top else ~is_tied
+    else:
+        is_tied = values == border
+        is_chosen = ~(values <= border) if is_top else values < border
+    is_chosen[np.flatnonzero(is_tied)[: count - np.count_nonzero(is_chosen)]] = True
+    return np.flatnonzero(is_chosen)
 
 
 def runs_of_zeros(call: Call, points: Series) -> Results:

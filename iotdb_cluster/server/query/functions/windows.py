@@ -1,6 +1,7 @@
 """Windows of equal length, groups of any length, and the points that lie in each."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 import numpy as np
 
@@ -197,7 +198,10 @@ def _runs_point_by_point(windows: Windows, times: Times, starts: Positions) -> t
 
 @value
 class Groups:
-    """The first and the last time of each group, both included. Both ascend. Groups may overlap."""
+    """The first and the last time of each group, both included. Both ascend. Groups may overlap.
+
+    Times do not ascend through the rows of several devices. There, the positions of the rows take their place.
+    """
 
     starts: Times
     lasts: Times
@@ -206,6 +210,28 @@ class Groups:
     def of(cls, grid: Grid) -> "Groups":
         """A group for each window."""
         return cls(np.full(1, grid.first, TIME) if grid.windows is None else grid.starts(), grid.lasts())
+
+    @classmethod
+    def of_all(cls, grids: Sequence[Grid]) -> "Groups":
+        """A group for each window of consecutive grids."""
+        parts = list(map(cls.of, grids))
+        return cls(np.concatenate([part.starts for part in parts]), np.concatenate([part.lasts for part in parts]))
+
+    def in_parts(self, times: Times, ends: Positions) -> "Groups":
+        """These groups for each part of some rows in turn, by the positions of the rows.
+
+        The parts end at `ends`, and the times of each one ascend. The last row of an empty group precedes its first.
+        """
+        borders = np.append(0, ends)
+        if self.count == 1 and (not len(times) or self.first <= times.min() <= times.max() <= self.last):
+            return Groups(borders[:-1], borders[1:] - 1)
+        begins, after = np.zeros((2, len(ends), self.count), np.int64)
+        for part, (begin, end) in enumerate(pairwise(borders.tolist())):
+            if begin < end:
+                begins[part] = times[begin:end].searchsorted(self.starts)
+                after[part] = times[begin:end].searchsorted(self.lasts, "right")
+        offsets = borders[:-1, None]
+        return Groups((begins + offsets).ravel(), (after + offsets).ravel() - 1)
 
     @property
     def count(self) -> int:

@@ -9,6 +9,7 @@ from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_column
 from iotdb_cluster.sql.expressions import Expression
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.runs import Positions
 
 Output = int | bytes | Expression | None
 """The source of a column: a column of the input, a label such as the device, an expression, or no values."""
@@ -31,8 +32,10 @@ def evaluate(
     return Mapped(stream, data_types, of_batch)
 
 
-def evaluated(rows: Rows, layout: Layout, outputs: Sequence[Output], data_types: DataTypes) -> Rows:
-    """Compute the columns of one batch."""
+def evaluated(
+    rows: Rows, layout: Layout, outputs: Sequence[Output], data_types: DataTypes, ends: Positions | None = None
+) -> Rows:
+    """Compute the columns of one batch. If it has several devices, `ends` says where each one ends."""
     batch: Batch | None = None
     columns: list[Column] = []
     for output, data_type in zip(outputs, data_types, strict=True):
@@ -45,6 +48,6 @@ def evaluated(rows: Rows, layout: Layout, outputs: Sequence[Output], data_types:
         elif output is None:
             columns.append(empty_column(len(rows), data_type))
         else:
-            batch = batch or Batch(rows, layout)
+            batch = batch or Batch(rows, layout, ends)
             columns.append(batch.column(output, data_type))
     return Rows(rows.times, tuple(columns))

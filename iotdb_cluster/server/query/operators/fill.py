@@ -1,7 +1,8 @@
 """FILL: replaces null cells by constants, by previous values, or by interpolation."""
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 
 import numpy as np
 
@@ -9,11 +10,12 @@ from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.functions.constants import date_number
 from iotdb_cluster.server.query.functions.numbers import distances, subtract
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
-from iotdb_cluster.server.query.rows import Rows, empty_rows
+from iotdb_cluster.server.query.rows import Rows, RowsByDevice, empty_rows
 from iotdb_cluster.server.query.selection import OutputColumn
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.tree import FillMethod, GapFill
-from iotdb_cluster.storage.columns.frames import Column, Points
+from iotdb_cluster.storage.columns.frames import Column, Points, ranges
+from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import CONVERTERS, NUMBERS, Times, Values
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, LogicalType
 
@@ -46,6 +48,40 @@ def fill_gaps(stream: RowStream, fill: GapFill, columns: Mapping[int, OutputColu
         return Rows(rows.times, tuple(found))
 
     return Mapped(stream, stream.data_types, filled)
+
+
+def fill_devices(rows: RowsByDevice, fill: GapFill, columns: Mapping[int, OutputColumn]) -> RowsByDevice:
+    """As `fill_gaps`, for all rows of several devices at once. No device gets a value of another one."""
+    times, filled = rows.rows.times, list(rows.rows.columns)
+    for place, output in columns.items():
+        column = filled[place]
+        if column.valid is None or not len(rows):
+            continue
+        if fill.method is FillMethod.LINEAR:
+            if output.data_type in NUMBERS and column.valid.any():
+                interpolate = _fill_dates if output.logical_type is LogicalType.DATE else _fill_linear
+                filled[place] = _between_values(column, rows, partial(interpolate, before=None, after=None))
+        elif fill.constant is not None:
+            filled[place] = _fill_constant(column, output, fill.constant)
+        else:
+            firsts = (rows.ends - rows.counts).repeat(rows.counts)
+            filled[place] = _fill_previous(column, times, None, fill.within, firsts)
+    return RowsByDevice(Rows(times, tuple(filled)), rows.ends)
+
+
+def _between_values(column: Column, rows: RowsByDevice, interpolate: Callable[[Column, Times], Column]) -> Column:
+    """Interpolate only in the rows from the first to the last value of each device. No gap among them spans two."""
+    assert column.valid is not None, "there are gaps"
+    (known,) = column.valid.nonzero()
+    borders = known.searchsorted(np.append(0, rows.ends))
+    has_values = borders[1:] > borders[:-1]
+    firsts, lasts = known[borders[:-1][has_values]], known[borders[1:][has_values] - 1]
+    inner = ranges(firsts, lasts - firsts + 1)
+    filled = interpolate(column.where(inner), rows.rows.times[inner])
+    values, valid = column.values.copy(), column.valid.copy()
+    values[inner] = filled.values
+    valid[inner] = True
+    return Column(values, None if valid.all() else valid)
 
 
 class _Interpolated:
@@ -108,12 +144,17 @@ def _point_of(column: Column, times: Times, which: int) -> Points | None:
     return Points(times[[places[which]]], column.values[[places[which]]]) if len(places) else None
 
 
-def _fill_previous(column: Column, times: Times, before: Points | None, within: int | None) -> Column:
-    """Replace null cells by the previous value, if that is at most `within` away."""
+def _fill_previous(
+    column: Column, times: Times, before: Points | None, within: int | None, firsts: Positions | int = 0
+) -> Column:
+    """Replace null cells by the previous value, if that is at most `within` away.
+
+    `firsts` has for each row the first row of its device.
+    """
     if column.valid is None:
         return column
     latest = np.maximum.accumulate(np.where(column.valid, np.arange(len(times)), -1))
-    found = latest >= 0
+    found = latest >= firsts
     values, value_times = column.values[latest], times[latest]
     if before is not None:
         values[~found], value_times[~found] = before.values, before.times

@@ -10,8 +10,8 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.server.query.context import Guard
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
-from iotdb_cluster.server.query.rows import Rows, concat_columns
-from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.server.query.rows import Rows, RowsByDevice, concat_columns
+from iotdb_cluster.storage.columns.frames import Column, Mask
 
 _LEAST_SORTED = 4_096
 """With a limit, rows are sorted as they arrive. Sorting fewer at once would take longer in total."""
@@ -27,6 +27,9 @@ class SortColumn(NamedTuple):
     place: int | None
     descending: bool = False
     nulls_first: bool = False
+
+
+NEWEST_FIRST = SortColumn(None, descending=True)
 
 
 def materialize(
@@ -46,10 +49,10 @@ def materialize(
             guard.check()
             parts.append(rows)
             count, size = count + len(rows), size + rows.size_bytes
-            guard.track_memory(owner, size + extra * count)
             if limit is not None and count > max(2 * limit, _LEAST_SORTED):
                 parts = [_joined(parts, keys, limit)]
                 count, size = len(parts[0]), parts[0].size_bytes
+            guard.track_memory(owner, size + extra * count)
         stream.close()
         guard.track_memory(owner, size)
         return _joined(parts, keys, limit) if parts else rows
@@ -61,15 +64,45 @@ def materialize(
     return Computed(stream.data_types, [read], free)
 
 
+def sorted_devices(rows: RowsByDevice, keys: Sequence[SortColumn]) -> RowsByDevice:
+    """Sort the rows of each device, which are in order of time. The sort is stable."""
+    if not keys or not len(rows):
+        return rows
+    counts = rows.counts
+    if keys[0] == NEWEST_FIRST:
+        order = (2 * rows.ends - counts - 1).repeat(counts) - np.arange(len(rows))
+    else:
+        devices = Column(np.arange(len(counts)).repeat(counts))
+        columns = [Column(rows.rows.times), *rows.rows.columns, devices]
+        order = _order(columns, [SortColumn(len(rows.rows.columns)), *keys])
+    return RowsByDevice(rows.rows.take(order), rows.ends)
+
+
 def _joined(parts: list[Rows], keys: Sequence[SortColumn], limit: int | None) -> Rows:
     """One batch. Each column is freed as soon as it is copied, so `parts` is empty afterwards."""
     pieces = [list(each) for each in zip(*[(Column(part.times), *part.columns) for part in parts], strict=True)]
     parts.clear()
     columns = [concat_columns(pieces.pop(0)) for _ in range(len(pieces))]
     if keys:
+        candidates = None if limit is None else _candidates(columns, keys[0], limit)
+        if candidates is not None:
+            columns = [columns.pop(0).where(candidates) for _ in range(len(columns))]
         order = _order(columns, keys)[:limit]
         columns = [columns.pop(0).where(order) for _ in range(len(columns))]
     return Rows(columns[0].values, tuple(columns[1:]))
+
+
+def _candidates(columns: Sequence[Column], key: SortColumn, limit: int) -> Mask | None:
+    """The rows that can be among the first ones, by a first key of numbers. That is much faster than to sort all."""
+    column = columns[0 if key.place is None else 1 + key.place]
+    values = column.values if column.valid is None else column.values[column.valid]
+    if values.dtype.hasobject or not 0 < 2 * limit < len(values):
+        return None
+    rank = len(values) - limit if key.descending else limit - 1
+    border = np.partition(values, rank)[rank]
+    # Every comparison with NaN is false, so such rows stay.
+    is_behind: Mask = column.values < border if key.descending else column.values > border
+    return ~is_behind if column.valid is None else np.where(column.valid, ~is_behind, key.nulls_first)
 
 
 def _order(columns: Sequence[Column], keys: Sequence[SortColumn]) -> NDArray[np.intp]:

@@ -6,9 +6,17 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import groupby, islice, product, repeat
 
-from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregator_of
-from iotdb_cluster.server.query.aggregate.class_aggregator import ClassAggregator
+import numpy as np
+
+from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
+from iotdb_cluster.server.query.aggregate.aggregate_scan import (
+    aggregator_of,
+    can_scan,
+    can_scan_aggregates,
+    class_aggregator,
+)
 from iotdb_cluster.server.query.aggregate.operators import AggregatorFor, Input, aggregate_rows, combine_aggregates
+from iotdb_cluster.server.query.aggregate.scan_plan import Members
 from iotdb_cluster.server.query.aggregate.weighted import WeightedAggregator
 from iotdb_cluster.server.query.functions.aggregates import arguments_of
 from iotdb_cluster.server.query.functions.calendar import Calendar
@@ -22,9 +30,7 @@ from iotdb_cluster.server.query.operators.streams import Computed, Concat, RowSt
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.plan.weighted_clauses import range_of
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
-from iotdb_cluster.server.query.remote.aggregate_bytes import MAX_CELLS
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
-from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import BOUND_MATCHES
@@ -36,6 +42,9 @@ from iotdb_cluster.types.schema import DataType
 
 _NULL_IF_NULL = ARITHMETIC | {"negative", "abs", "cast"}
 """Functions whose result is null if an argument is."""
+
+_CELLS_TOGETHER = 131_072
+"""The most windows times columns of scopes that are aggregated at once. All their results wait in memory."""
 
 _SERIES_TOGETHER = 16
 """About so many series are open at once for aggregates of rows. Each holds a batch in memory."""
@@ -57,13 +66,13 @@ def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit
 class AggregatePlanner:
     """Plans the aggregates of one query. Each stream has the columns of `Scope.result_layout`."""
 
-    def __init__(self, bound: BoundQuery, sources: Sources, finder: RouteFinder) -> None:
+    def __init__(self, bound: BoundQuery, sources: Sources) -> None:
         self._times = bound.times
         self._grouping = grouping = bound.query.grouping
         self._context = context = sources.context
         self._sources = sources
-        self._finder = finder
-        self._classes = bound.classes
+        self._merged = None if bound.classes is None or bound.query.by_device else bound.classes
+        """The classes whose devices are merged. A device that is computed alone has a scope of its own."""
         self.calendar = (
             Calendar(grouping, context.zone, context.precision) if isinstance(grouping, TimeGroups) else None
         )
@@ -72,7 +81,7 @@ class AggregatePlanner:
         if scope := next((each for each in bound.scopes if each.weighted), None):
             present = sources.node.now() if context.present is None else context.present
             within = range_of(scope, bound.times, has_windows=self.calendar is not None).until(present)
-            self._weighted = WeightedAggregator(sources, finder, within, is_left_open=self._shows_last)
+            self._weighted = WeightedAggregator(sources, sources.finder, within, is_left_open=self._shows_last)
 
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
         """The groups of each scope. With windows, `offset` and `limit` choose among those of all scopes."""
@@ -101,7 +110,7 @@ class AggregatePlanner:
     def _together(self, scopes: Sequence[Scope], numbers: range) -> Iterator[tuple[Scope, ...]]:
         """Divide scopes into runs that are aggregated at once. That takes about as long as for one of them."""
         has_windows = self._grouping is None or self.calendar is not None
-        most = min(BOUND_MATCHES, MAX_CELLS // (numbers.stop - numbers.start)) if has_windows else 0
+        most = min(BOUND_MATCHES, _CELLS_TOGETHER // (numbers.stop - numbers.start)) if has_windows else 0
         run: list[Scope] = []
         size = 0
         for scope in scopes:
@@ -113,6 +122,10 @@ class AggregatePlanner:
             run.append(scope)
             size += own
         yield tuple(run)
+
+    def of_scope(self, scope: Scope) -> RowStream:
+        """All groups of one scope."""
+        return self._groups(scope, range(1 if self.calendar is None else self.calendar.count))
 
     def _groups(self, scope: Scope, numbers: range) -> RowStream:
         if self.calendar is None and self._grouping is not None:
@@ -128,18 +141,14 @@ class AggregatePlanner:
         if scope.weighted:
             blocks = grid.blocks(len(scope.aggregates))
             return Computed(_types_of(scope), (partial(self._with_weighted, scope, each, inputs) for each in blocks))
-        if scope.stored is not None and not grid.overlaps:
-            condition = all_of(self._times, scope.pushed[0])
+        plan, condition = scope.pushed_calls, all_of(self._times, scope.pushed[0])
+        has_readers = scope.stored is not None and not grid.overlaps
+        if plan is not None and (has_readers or self._can_scan(plan, condition)):
+            aggregators = self._aggregators(grid)
             return combine_aggregates(
-                self._aggregators(grid),
-                scope.stored,
-                condition,
-                grid,
-                scope.rules,
-                self._context,
-                shows_last=self._shows_last,
+                aggregators, plan, condition, grid, scope.rules, self._context, shows_last=self._shows_last
             )
-        assert self._classes is None, "the rows of a sample would pass for those of its class"
+        assert self._merged is None, "the rows of a sample would pass for those of its class"
         rows_of = partial(aggregate_rows, inputs or self._inputs(scope), scope.aggregates, scope.rules, self._context)
         steps = (
             partial(rows_of, Groups.of(block), block.lasts() if self._shows_last else block.starts())
@@ -147,10 +156,13 @@ class AggregatePlanner:
         )
         return Computed(_types_of(scope), steps)
 
+    def _can_scan(self, plan: AggregatePlan, condition: Predicate | None) -> bool:
+        return can_scan(self._sources.node) and can_scan_aggregates(plan, condition)
+
     def _aggregators(self, grid: Grid) -> AggregatorFor:
-        if self._classes is None:
+        if self._merged is None:
             return partial(aggregator_of, self._sources, windows=grid.windows)
-        return partial(ClassAggregator, self._finder, self._classes.members)
+        return partial(class_aggregator, self._sources.finder, Members(self._merged.members))
 
     async def _with_weighted(self, scope: Scope, block: Grid, inputs: Sequence[Input] | None) -> Rows:
         """The rows of a scope that has time-weighted aggregates. Its other aggregates take their usual way."""
@@ -171,7 +183,8 @@ class AggregatePlanner:
                 control, kind = Batch(rows, scope.layout).column(scope.control), kind_of(scope.control, scope.kinds)
                 if (kept := kept_rows(grouping, control)) is not None:
                     rows, control = rows.where(kept), control.where(kept)
-            groups = row_groups(grouping, rows.times, control, kind)
+            positions = row_groups(grouping, rows.times, control, kind, np.array([len(rows)]))
+            groups = Groups(rows.times[positions.starts], rows.times[positions.lasts])
             if not groups.count:
                 return empty_rows(_types_of(scope))
             inputs = [Input(lambda *_: in_memory(rows, everything.data_types), scope.layout, _feeds(scope))]

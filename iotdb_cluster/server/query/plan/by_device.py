@@ -1,157 +1,153 @@
-"""Reads plain ALIGN BY DEVICE by scans of many devices, instead of opening and merging each series."""
+"""Computes ALIGN BY DEVICE a batch of devices at a time (docs/internals/reads.md, "Batches of devices")."""
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import replace
 
 import numpy as np
 
+from iotdb_cluster.server.query.functions.calendar import Calendar
+from iotdb_cluster.server.query.functions.evaluation import Batch
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS
+from iotdb_cluster.server.query.operators.evaluate import evaluated
+from iotdb_cluster.server.query.operators.fill import fill_devices
+from iotdb_cluster.server.query.operators.sort import sorted_devices
 from iotdb_cluster.server.query.operators.streams import Computed, RowStream
-from iotdb_cluster.server.query.plan.scopes import Scope
-from iotdb_cluster.server.query.predicates import PointFilters, Predicate
-from iotdb_cluster.server.query.rows import DataTypes, Rows, concat_rows, empty_column
-from iotdb_cluster.server.query.scan.devices import scan_devices
+from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes
+from iotdb_cluster.server.query.plan.device_sources import ClassRows, DeviceSource
+from iotdb_cluster.server.query.plan.row_order import RowOrder
+from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, concat_rows, empty_rows
+from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.routes import RouteFinder
-from iotdb_cluster.sql.expressions import Path
-from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.filters import is_time_range, time_bounds
-from iotdb_cluster.storage.columns.frames import Column, Mask
-from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.storage.columns.values import object_array
-from iotdb_cluster.storage.columns.widening import check_no_wider
-from iotdb_cluster.types.devices import DeviceScan, RowChoice
-from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.sql.tree import FillMethod
+from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.values import TIME
+from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, RowChoice, RowLimit
 
-MANY_DEVICES = 8
-MANY_ROWS = 100
-"""For fewer devices, or if LIMIT needs fewer rows, a scan saves nothing."""
-BATCH_CELLS = 1 << 17
-"""A device with more cells is read series by series. That is as fast, and keeps each series one snapshot."""
-_MOST_DEVICES = 2_048
-_LEAST_DEVICES = 16
-
-
-@dataclass(frozen=True, slots=True)
-class PlainDevices:
-    """The scopes of a query whose columns are only measurements, and whose condition is only a range of times."""
-
-    scopes: Sequence[Scope]
-    devices: Sequence[str]
-    keys: Sequence[ColumnKey | None]
-    """For each column after the device. None if no device has it."""
-    first: int
-    last: int
-
-
-def plain_devices(
-    finder: RouteFinder, scopes: Sequence[Scope], times: Predicate | None, needed_rows: int | None
-) -> PlainDevices | None:
-    """None unless scans can read these scopes of ALIGN BY DEVICE, and are faster."""
-    if len(scopes) < MANY_DEVICES or (needed_rows is not None and needed_rows < MANY_ROWS):
-        return None
-    if not supports(finder.node.cluster.state.format, Feature.DEVICE_SCANS):
-        return None
-    condition = PointFilters(times).of(0)
-    if condition is not None and not is_time_range(condition):
-        return None
-    devices: list[str] = []
-    keys: dict[int, ColumnKey] = {}
-    for scope in scopes:
-        if scope.where is not None or scope.keys:
-            return None
-        types = {series.path: series.data_type for series in scope.series}
-        for place, output in enumerate(scope.outputs):
-            if output is None:
-                continue
-            if not isinstance(output, Path):
-                return None
-            key = split_series(output.path)[1], types[output.path]
-            if keys.setdefault(place, key) != key:
-                return None  # An alias stands for different measurements.
-        devices.append(split_series(scope.series[0].path)[0])
-    in_order = [keys.get(place) for place in range(len(scopes[0].outputs))]
-    return PlainDevices(scopes, devices, in_order, *time_bounds(condition))
+_FIRST_OFFER = 2_048
+_SMALL_OFFER = 16
+"""The devices of the first batch if LIMIT may need only few, and of the first one after a long device."""
+_GROWTH = 8
+_PLANNED_SHARE = 0.9
+"""A batch is planned to be so full. If it overflows, its last device is read twice."""
 
 
 class DeviceBatches:
-    """Reads the devices in their order, as many at once as fit into a batch."""
+    """The rows of all devices. `types` are those of the device, the outputs and the keys of ORDER BY."""
 
-    def __init__(self, finder: RouteFinder, plain: PlainDevices, types: DataTypes, needed_rows: int | None) -> None:
-        """`types` are those of the rows, which begin with the device."""
+    def __init__(
+        self,
+        finder: RouteFinder,
+        bound: BoundQuery,
+        scopes: DeviceScopes,
+        calendar: Calendar | None,
+        order: RowOrder,
+        types: DataTypes,
+    ) -> None:
         self._finder = finder
-        self._plain = plain
+        self._bound = bound
+        self._scopes = scopes
+        self._order = order
         self._types = types
-        self._cells = BATCH_CELLS if needed_rows is None else min(BATCH_CELLS, needed_rows * len(types))
-        names = frozenset(key[0] for key in plain.keys if key is not None)
-        self._scan = DeviceScan((), names, plain.first, plain.last, RowChoice.WITH_VALUES)
+        self._source = DeviceSource(finder, bound, scopes, calendar)
+        width = max(len(types), *[len(scope.aggregates) for scope in scopes.samples.values()])
+        self._most = max(1, min(SCAN_MAX_DEVICES, BLOCK_CELLS // (self._source.window_count * width)))
         self._done = 0
         """The number of devices that were read."""
+        self._offer = _FIRST_OFFER
+        """The number of devices for the next batch. With 0, the next one is computed alone."""
 
-    def streams(self, alone: Callable[[Scope], RowStream]) -> Iterator[RowStream]:
-        """Read each stream to its end before taking the next one. `alone` reads a device that exceeds a batch."""
-        scopes = self._plain.scopes
-        batch_devices = _MOST_DEVICES
-        long_devices = 1
-        while self._done < len(scopes):
+    def streams(self, alone: Callable[[Scope], RowStream], needed_rows: int | None) -> Iterator[RowStream]:
+        """Read each stream to its end before taking the next one. The caller will probably stop after `needed_rows`.
+
+        `alone` computes a device that no batch can.
+        """
+        device_count = len(self._scopes.devices)
+        if needed_rows is not None:
+            self._offer = min(_SMALL_OFFER, -(-needed_rows // self._source.window_count))
+        alone_count = 1
+        while self._done < device_count:
             begin = self._done
-            end = min(len(scopes), begin + batch_devices)
-            yield Computed(self._types, [partial(self._read, end)])
-            read_devices = self._done - begin
-            batch_devices = min(_MOST_DEVICES, max(_LEAST_DEVICES, 2 * read_devices))
-            if read_devices:
-                long_devices = 1
-                continue
-            # The next devices are probably long, too. Each failed attempt doubles the number that is not tried.
-            yield from map(alone, scopes[begin : begin + long_devices])
-            self._done = begin + long_devices
-            long_devices *= 2
+            yield Computed(self._types, [self._next_batch])
+            if self._done > begin:
+                alone_count = 1
+            elif not self._offer:
+                # The next devices are probably long, too. Each failed attempt doubles the number that is not tried.
+                self._done = min(device_count, begin + alone_count)
+                yield from (alone(self._scopes.scope_of(position)) for position in range(begin, self._done))
+                alone_count *= 2
+                self._offer = _SMALL_OFFER
 
-    async def _read(self, end: int) -> Rows:
-        """The rows of the next devices before the position `end`, as far as all of their rows fit."""
-        waiting = np.arange(self._done, end)
-        cells = 0
-        parts: list[Rows] = []
-        devices_of_rows: list[Positions] = []
-        while len(waiting) and cells < self._cells:
-            # A scan covers one region, so it may skip devices. They wait for the next scan.
-            scan = replace(self._scan, devices=[self._plain.devices[at] for at in waiting.tolist()])
-            places, page = await scan_devices(self._finder, scan, None, self._cells)
-            asked = waiting[places]
-            in_page = asked[: len(page.counts)]
-            complete_count = len(in_page) if page.resume is None else len(in_page) - 1
-            if complete_count < len(asked):
-                # Devices must stay in order, so the batch ends at the first one that did not fit.
-                end = int(asked[complete_count])
-            waiting = np.delete(waiting, places)
-            waiting = waiting[waiting < end]
-            cells += len(page.times) * len(self._types)
-            parts.append(self._rows_of(page, in_page))
-            devices_of_rows.append(in_page.repeat(page.counts))
-        self._done = int(waiting[0]) if len(waiting) else end
-        return self._in_order(concat_rows(parts, self._types), np.concatenate(devices_of_rows))
+    async def edge_time(self, limit: RowLimit) -> int | None:
+        """The time of the last of the newest or oldest stored rows of all devices. None if there are fewer."""
+        scans = self._source.scans
+        scan = replace(
+            scans[0],
+            devices=self._scopes.devices.tolist(),
+            measurements=frozenset(),
+            first=min(scan.first for scan in scans),
+            last=max(scan.last for scan in scans),
+            rows=RowChoice.ALL,
+            condition=scans[0].condition if len(scans) == 1 else (),
+            limit=limit,
+        )
+        cursor = DeviceCursor(self._finder, scan)
+        times = np.empty(0, TIME)
+        while cursor.has_more:
+            _, page = await cursor.next_page()
+            times = np.sort(np.concatenate((times, page.times)))
+            times = times[-limit.count :] if limit.is_newest else times[: limit.count]
+        return None if len(times) < limit.count else int(times[0 if limit.is_newest else -1])
 
-    def _in_order(self, rows: Rows, device_of_row: Positions) -> Rows:
-        """Sort rows by device. Drop those without a value, and those of devices that a later batch reads again."""
-        has_value = rows.select(range(1, len(self._types))).has_value()
-        (kept,) = (has_value & (device_of_row < self._done)).nonzero()
-        return rows.take(kept[np.argsort(device_of_row[kept], kind="stable")])
+    async def _next_batch(self) -> Rows:
+        offered = slice(self._done, min(len(self._scopes.devices), self._done + min(self._most, self._offer)))
+        try:
+            batch = await self._source.read(offered)
+            parts = [part._replace(rows=self._answer(part.scope, part.rows)) for part in batch.parts]
+        except ExpressionRefused:
+            # The refusal names a sample. Smaller batches close in on the device, which then fails under its own name.
+            self._offer = (offered.stop - offered.start) // _GROWTH
+            return empty_rows(self._types)
+        self._done += batch.device_count
+        growth = _PLANNED_SHARE / max(batch.share, _PLANNED_SHARE / _GROWTH)
+        self._offer = max(min(1, batch.device_count), int(growth * batch.device_count))
+        return self._joined(parts, offered.start)
 
-    def _rows_of(self, page: DevicePage, positions: Positions) -> Rows:
-        """The page with the columns of the query. A device may have a measurement that its scope does not select."""
-        scopes, count = [self._plain.scopes[at] for at in positions.tolist()], len(page.times)
-        labels = object_array([scope.labels[0].encode("utf-8", "surrogateescape") for scope in scopes])
-        is_selected: Mask = np.array([[output is not None for output in scope.outputs] for scope in scopes])
-        columns = [Column(labels.repeat(page.counts))]
-        for place, key in enumerate(self._plain.keys):
-            if key is not None:
-                check_no_wider(page.columns, key, is_selected[:, place].repeat(page.counts))
-            column = None if key is None else page.columns.get(key)
-            if column is None:
-                column = empty_column(count, self._types[1 + place])
-            elif not is_selected[:, place].all():
-                valid = is_selected[:, place].repeat(page.counts)
-                column = Column(column.values, valid if column.valid is None else valid & column.valid)
-            columns.append(column)
-        return Rows(page.times, tuple(columns))
+    def _answer(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
+        """The rows of a class as the answer has them, apart from their label."""
+        self._finder.context.check()
+        if scope.having is not None and len(rows):
+            rows = rows.where(Batch(rows.rows, scope.result_layout, rows.ends).mask(scope.having))
+        if not len(rows):
+            return RowsByDevice(empty_rows(self._types), rows.ends)
+        # The place of the label stays empty until the classes are joined.
+        outputs = evaluated(rows.rows, scope.result_layout, scope.projection[1:], self._types[1:], rows.ends)
+        rows = RowsByDevice(Rows(outputs.times, (Column(outputs.times), *outputs.columns)), rows.ends)
+        if self._bound.drops_empty_rows(scope):
+            rows = rows.where(outputs.select(range(len(scope.outputs))).has_value())
+        return self._sorted_and_filled(scope, rows)
+
+    def _sorted_and_filled(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:
+        """Linear FILL needs the order of time, so it runs before the sort. Previous FILL runs after it."""
+        fill, order = self._bound.query.fill, self._order
+        if fill is not None and fill.method is FillMethod.PREVIOUS:
+            return fill_devices(sorted_devices(rows, order.within_scope), fill, self._bound.filled_columns(scope))
+        if fill is not None:
+            rows = fill_devices(rows, fill, self._bound.filled_columns(scope))
+        # A sort over all devices orders the rows of each one, too.
+        return rows if order.across_scopes else sorted_devices(rows, order.within_scope)
+
+    def _joined(self, parts: Sequence[ClassRows], first: int) -> Rows:
+        """The rows in the order of their devices, and with their labels. The batch begins at the position `first`."""
+        if not parts:
+            return empty_rows(self._types)
+        unlabelled = range(1, len(self._types))
+        rows = concat_rows([part.rows.rows.select(unlabelled) for part in parts], self._types[1:])
+        places = np.concatenate([part.places for part in parts])
+        counts = np.concatenate([part.rows.counts for part in parts])
+        if len(parts) > 1:
+            order = np.argsort(places)
+            rows = rows.take(ranges((counts.cumsum() - counts)[order], counts[order]))
+            places, counts = places[order], counts[order]
+        return Rows(rows.times, (Column(self._scopes.labels[first + places].repeat(counts)), *rows.columns))

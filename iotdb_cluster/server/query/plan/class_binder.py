@@ -3,32 +3,25 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from iotdb_cluster.server.query.aggregate.class_aggregator import scan_condition
+from iotdb_cluster.server.query.aggregate.aggregate_scan import can_scan, can_scan_aggregates
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, STANDARD
-from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.partial_aggregates import Function
-from iotdb_cluster.server.query.functions.windows import BLOCK_CELLS, BLOCK_WINDOWS
+from iotdb_cluster.server.query.functions.weighted import WEIGHTED
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
-from iotdb_cluster.server.query.plan.scope_binder import check_matches, has_aggregate
+from iotdb_cluster.server.query.plan.device_scopes import can_batch
+from iotdb_cluster.server.query.plan.scope_binder import check_matches
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
-from iotdb_cluster.server.query.predicates import PointFilters, all_of
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.device_classes import ClassCriteria, DeviceClasses, find_classes
-from iotdb_cluster.server.query.scan.device_matches import devices_with_rows
 from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog
 from iotdb_cluster.sql.expressions import Call, parts_of, paths_in
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups
-from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.types.bounded_cache import BoundedCache
-from iotdb_cluster.types.devices import SCAN_MAX_PARTIALS, SCAN_MAX_TESTS, PartialFunction
-from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.paths import series_path, split_series
+from iotdb_cluster.types.paths import nodes_of, series_path
 
 MANY_MATCHES = 64
-"""Fewer series are quickly bound and read one by one."""
-DEVICES_PER_CLASS = 2
-"""With fewer on average, samples save nothing."""
+"""Fewer series are quickly bound."""
 
 _MOST_PATTERNS = 64
 """Each pattern needs a listing of its own, whereas single series are found for all patterns at once."""
@@ -48,15 +41,15 @@ class FewMatches(BoundedCache[tuple[tuple[str, ...], Rules], bool]):
         super().__init__(BOUND_MATCHES)
 
 
-class SampleCatalogs(BoundedCache[tuple[object, frozenset[str]], Catalog]):
-    """The series of some devices, so that a repeated statement gets the same objects. The size counts series."""
+class SampleCatalogs(BoundedCache[object, Catalog]):
+    """The series of the samples, so that a repeated statement gets the same objects. The size counts series."""
 
     def __init__(self) -> None:
         super().__init__(4 * BOUND_MATCHES)
 
 
 class ClassBinder:
-    """Aggregates are bound to a sample of each class. Rows are bound to these and to the devices that have some."""
+    """Binds a statement to a sample of each class."""
 
     def __init__(self, catalog: CatalogReader, query: Query, rules: Rules, patterns: Sequence[str]) -> None:
         self._catalog = catalog
@@ -77,18 +70,20 @@ class ClassBinder:
         if classes is None:
             return None
         binder = Binder(self._query, self._rules, self._caches.of(SampleStatements))
-        if not _is_aggregated(self._query):
-            bounds = time_bounds(PointFilters(binder.times).of(0))
-            devices = await devices_with_rows(self._finder, classes.devices, *bounds)
-            return binder.bind(seen(self._series_of(classes, frozenset(devices.union(classes.samples)))))
-        bound = binder.bind(seen(self._series_of(classes, frozenset(classes.samples))))
-        return replace(bound, classes=classes) if self._can_scan(bound) else None
+        catalog = seen(self._series_of(classes))
+        if more := binder.device_patterns(catalog):
+            catalog = {**catalog, **seen(await self._catalog.matching(more, self._rules))}
+        bound = binder.bind(catalog)
+        if not bound.scopes:
+            return bound
+        can_stand_for_all = can_batch(self._finder, bound) if self._query.by_device else _can_merge(bound)
+        return replace(bound, classes=classes) if can_stand_for_all else None
 
     async def _classes(self, grants: frozenset[str] | None) -> DeviceClasses | None:
         query, rules = self._query, self._rules
         if len(self._patterns) > _MOST_PATTERNS or self._caches.of(FewMatches).get((self._patterns, rules)):
             return None
-        if not supports(self._finder.node.cluster.state.format, Feature.SCAN_CLAUSES) or not _has_form(query, rules):
+        if not can_scan(self._finder.node) or not _has_form(query, rules):
             return None
         # The path of a series of a spread database means only itself, but a listing also looks below it.
         if rules.matches_below and await self._catalog.spread_series(self._patterns):
@@ -104,74 +99,49 @@ class ClassBinder:
             grants=grants,
         )
         classes = await find_classes(self._finder, criteria)
-        if classes.series_count < MANY_MATCHES or len(classes.devices) < DEVICES_PER_CLASS * len(classes.samples):
+        if classes.series_count < MANY_MATCHES:
+            return None
+        if query.by_device and rules.matches_below and _other_paths(query) and classes.has_matches_below:
+            # Such a path may then mean series of other devices, which the classes know nothing of.
             return None
         # Otherwise it depends on further grants whether a series is left out, or refuses the statement.
         return classes if classes.is_all_readable or rules.hides_unreadable else None
 
-    def _series_of(self, classes: DeviceClasses, devices: frozenset[str]) -> Catalog:
+    def _series_of(self, classes: DeviceClasses) -> Catalog:
         cached = self._caches.of(SampleCatalogs)
-        catalog = cached.get((classes.identity, devices))
+        catalog = cached.get(classes.identity)
         if catalog is None:
+            devices = frozenset(classes.samples)
             matches = {pattern: each.of_devices(devices) for pattern, each in classes.matches.items()}
             count = sum(each.series_count for each in matches.values())
             check_matches(count)
             state = self._finder.node.cluster.ready_state()
             catalog = {pattern: each.series(state) for pattern, each in matches.items()}
             if count <= BOUND_MATCHES:
-                cached.put((classes.identity, devices), catalog, count)
+                cached.put(classes.identity, catalog, count)
         return catalog
 
-    def _can_scan(self, bound: BoundQuery) -> bool:
-        """True if scans of devices can compute the aggregates of the samples."""
-        keys = {(split_series(each.path)[1], each.data_type) for each in bound.series}
-        if len(keys) * len(PartialFunction) > SCAN_MAX_PARTIALS:
-            return False
-        for scope in bound.scopes:
-            pushed, residual = scope.pushed
-            if scope.standard_calls is None or residual is not None:
-                return False
-            condition = scan_condition(all_of(bound.times, pushed), scope.series)
-            # One more test may have to leave out NaN.
-            if condition is None or sum(max(1, len(tests)) for tests in condition.values) >= SCAN_MAX_TESTS:
-                return False
-        if not self._query.by_device:
-            # A condition on merged series is about all devices together.
-            return all(scope.where is None for scope in bound.scopes)
-        width = max([len(scope.aggregates) for scope in bound.scopes], default=1)
-        return not any(scope.needs_all_rows for scope in bound.scopes) and self._fits_batch(width)
 
-    def _fits_batch(self, column_count: int) -> bool:
-        """True if all windows of a device can be in memory at once."""
-        grouping, context = self._query.grouping, self._finder.context
-        if not isinstance(grouping, TimeGroups):
-            return True
-        count = Calendar(grouping, context.zone, context.precision).count
-        return 0 < count <= min(BLOCK_WINDOWS, BLOCK_CELLS // column_count)
+def _can_merge(bound: BoundQuery) -> bool:
+    """True if scans can aggregate whole classes. A condition on merged series is about all devices together."""
+    return all(
+        scope.where is None and scope.pushed_calls is not None and can_scan_aggregates(scope.pushed_calls, bound.times)
+        for scope in bound.scopes
+    )
 
 
-def _is_aggregated(query: Query) -> bool:
-    return any(has_aggregate(item.expression) for item in query.items)
+def _other_paths(query: Query) -> list[str]:
+    return paths_in(query.where, query.having, query.control, *query.sort_expressions)
 
 
 def _has_form(query: Query, rules: Rules) -> bool:
-    """True if the statement treats each device by itself or merges them, as far as its text tells."""
+    """False if the text alone shows that the statement needs all its series. That saves the search for classes."""
     if query.last or query.fill_at or not query.aligned:
         return False
-    if query.by_device and rules.matches_below and paths_in(query.where, query.having, *query.sort_expressions):
-        # These paths may mean series of other devices.
-        return False
-    if not _is_aggregated(query):
-        return query.grouping is None
     expressions = [*[item.expression for item in query.items], query.having, *query.sort_expressions]
     parts = [part for each in expressions if each is not None for part in parts_of(each)]
     functions = {part.name for part in parts if isinstance(part, Call) and part.name in AGGREGATES}
-    return functions <= (STANDARD if query.by_device else _MERGEABLE) and _has_adjacent_windows(query)
-
-
-def _has_adjacent_windows(query: Query) -> bool:
-    grouping = query.grouping
-    if not isinstance(grouping, TimeGroups):
-        return grouping is None
-    unit = grouping.unit
-    return unit == grouping.step and not (unit.fixed and (unit.days or unit.months))
+    if not query.by_device:
+        return functions <= _MERGEABLE and isinstance(query.grouping, TimeGroups | None)
+    names_other_devices = rules.matches_below and any(len(nodes_of(path)) > 1 for path in _other_paths(query))
+    return functions.isdisjoint(WEIGHTED) and not names_other_devices

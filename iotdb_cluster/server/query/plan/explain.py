@@ -11,7 +11,6 @@ from iotdb_cluster.server.query.plan.aggregate_planner import AggregatePlanner
 from iotdb_cluster.server.query.plan.scopes import BoundQuery
 from iotdb_cluster.server.query.predicates import PointFilters, all_of, time_range
 from iotdb_cluster.server.query.remote.calls import ExtentRequest, Read
-from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.types.identity import GroupId
@@ -28,9 +27,9 @@ COLUMNS = (
 """`read at` is the data address of the member that is read."""
 
 
-async def explain(bound: BoundQuery, sources: Sources, finder: RouteFinder) -> Answer:
+async def explain(bound: BoundQuery, sources: Sources) -> Answer:
     """What a query would read: a row for each data group, sorted by header."""
-    calendar = AggregatePlanner(bound, sources, finder).calendar
+    calendar = AggregatePlanner(bound, sources).calendar
     times = bound.times if calendar is None else time_range(*calendar.span, bound.times)
     reads: dict[GroupId, set[Read]] = {}
     for scope in bound.scopes:

@@ -19,21 +19,29 @@ from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.operators.evaluate import evaluate, filter_rows
 from iotdb_cluster.server.query.operators.fill import fill_gaps
-from iotdb_cluster.server.query.operators.sort import SortColumn, materialize
-from iotdb_cluster.server.query.operators.streams import Computed, Concat, Limit, Pages, RowStream, Step, in_memory
+from iotdb_cluster.server.query.operators.sort import NEWEST_FIRST, SortColumn, materialize
+from iotdb_cluster.server.query.operators.streams import (
+    Computed,
+    Concat,
+    Limit,
+    Pages,
+    RowStream,
+    Step,
+    all_rows,
+    in_memory,
+)
 from iotdb_cluster.server.query.plan.aggregate_planner import AggregatePlanner, filtered_rows
 from iotdb_cluster.server.query.plan.binder import Binder, StatementCache
-from iotdb_cluster.server.query.plan.by_device import DeviceBatches, plain_devices
+from iotdb_cluster.server.query.plan.by_device import DeviceBatches
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
-from iotdb_cluster.server.query.plan.device_aggregates import DeviceAggregates
+from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes, device_scopes
 from iotdb_cluster.server.query.plan.explain import explain
 from iotdb_cluster.server.query.plan.row_order import RowOrder
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.predicates import PointFilters, all_of, time_range
-from iotdb_cluster.server.query.rows import DataTypes, empty_rows
+from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.reverse_scan import LastRow, ReverseScan
-from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.series_runs import RunFinder, SeriesRun, in_batches, without_repeats
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import Catalog, KnownSeries
@@ -42,7 +50,8 @@ from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
 from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
-from iotdb_cluster.types.precision import GREATEST_TIME
+from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
 MayRead = Callable[[str], bool] | None
@@ -54,7 +63,8 @@ _SCOPES_TOGETHER = 1_000
 _LAST_PLACES = {"time": None, "timeseries": 0, "value": 1, "datatype": 2}
 """The columns by which ORDER BY can sort the rows of SELECT LAST. None is the time."""
 
-_NEWEST_FIRST = SortColumn(None, descending=True)
+_MORE_ROWS = 32
+"""If the newest or oldest stored rows give too few rows of the answer, so many times more are read."""
 
 
 class QueryPlanner:
@@ -65,7 +75,7 @@ class QueryPlanner:
         self._context = context
         self._rules = rules
         self._catalog = CatalogReader(node, context)
-        self._sources = Sources(node, context, self._catalog.members)
+        self._sources = Sources(self._catalog.finder)
 
     @property
     def catalog(self) -> CatalogReader:
@@ -144,14 +154,14 @@ class QueryPlanner:
 
     async def explain(self, bound: BoundQuery) -> Answer:
         """What the query would read, and where."""
-        return await explain(bound, self._sources, self._catalog.finder)
+        return await explain(bound, self._sources)
 
     def answer(self, bound: BoundQuery) -> Answer:
         """Plan the query. Points are read when a client asks for pages."""
         query = bound.query
         if not bound.scopes:
             return Answer(bound.columns, "QUERY", (Pages(in_memory(empty_rows(()), ())),))
-        plan = _Plan(bound, self._sources, self._catalog.finder)
+        plan = _Plan(bound, self._sources)
         if query.last:
             return Answer(bound.columns, "LAST", (Pages(plan.last_points()),), on_close=self._sources.close)
         pages = tuple(map(Pages, [plan.rows()] if query.aligned else plan.columns_apart()))
@@ -180,13 +190,12 @@ class _Plan:
     Within a scope, rows have its labels, its outputs, and then the expressions of ORDER BY, which only sorts need.
     """
 
-    def __init__(self, bound: BoundQuery, sources: Sources, finder: RouteFinder) -> None:
+    def __init__(self, bound: BoundQuery, sources: Sources) -> None:
         self._bound = bound
-        self._finder = finder
         self._query = query = bound.query
         self._context = sources.context
         self._sources = sources
-        self._aggregates = AggregatePlanner(bound, sources, finder)
+        self._aggregates = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the answer needs. None means all, as FILL may."""
         self._last_rows: dict[Scope, LastRow | None] = {}
@@ -218,7 +227,7 @@ class _Plan:
         streams = []
         for column, scope in zip(self._bound.distinct, self._bound.scopes, strict=True):
             alone = BoundQuery(self._query, (column,), (column,), (scope,), self._bound.times)
-            streams.append(_Plan(alone, self._sources, self._finder).rows())
+            streams.append(_Plan(alone, self._sources).rows())
         return streams
 
     def rows(self) -> RowStream:
@@ -227,57 +236,84 @@ class _Plan:
         shown = tuple([column.data_type for column in self._bound.distinct])
         types = shown + tuple([_type_of_key(scopes, place) for place in range(len(scopes[0].keys))])
         order = RowOrder.of(self._bound, len(shown))
-        stream: RowStream = Concat(types, self._scope_streams(order, types))
-        if order.across_scopes:
-            stream = materialize(stream, self._context, order.across_scopes, self._needed_rows)
+        devices = device_scopes(self._sources.finder, self._bound, order.scopes)
+        if devices is not None and self._needs_only_edge(order):
+            stream: RowStream = Computed(types, [partial(self._rows_at_edge, devices, order, types)])
+        else:
+            stream = self._ordered_rows(devices, order, types)
         if len(types) > len(shown):
             stream = evaluate(stream, Layout((), {}), range(len(shown)), shown)
-        return stream if self._limit_chooses_windows(order) else self._limited(stream)
+        return stream if devices is None and self._limit_chooses_windows(order) else self._limited(stream)
+
+    def _ordered_rows(self, devices: DeviceScopes | None, order: RowOrder, types: DataTypes) -> RowStream:
+        if devices is None:
+            streams = self._scope_streams(order, types)
+        else:
+            needed_rows = None if order.across_scopes else self._needed_rows
+            streams = self._batches(devices, order, types).streams(partial(self._alone, order, types), needed_rows)
+        return self._sorted(Concat(types, streams), order.across_scopes)
 
     def _limit_chooses_windows(self, order: RowOrder) -> bool:
         """Each window is a row, even without points. So LIMIT and OFFSET may choose them before any point is read."""
         if self._aggregates.calendar is None or order.needs_sort or self._query.fill or self._query.having:
             return False
-        return not self._has_sample_devices and not any(scope.needs_all_rows for scope in order.scopes)
-
-    @property
-    def _has_sample_devices(self) -> bool:
-        """True if each scope stands for many devices, which all have rows of their own."""
-        return self._query.by_device and self._bound.classes is not None
+        return not any(scope.needs_all_rows for scope in order.scopes)
 
     def _limited(self, stream: RowStream) -> RowStream:
         query = self._query
         return Limit(stream, query.offset, query.limit) if query.offset or query.limit is not None else stream
+
+    # ---- batches of devices
+
+    def _batches(self, devices: DeviceScopes, order: RowOrder, types: DataTypes) -> DeviceBatches:
+        return DeviceBatches(self._sources.finder, self._bound, devices, self._aggregates.calendar, order, types)
+
+    def _needs_only_edge(self, order: RowOrder) -> bool:
+        """True if LIMIT takes the newest or oldest rows of all devices, and no other rows can change them."""
+        if not self._needed_rows or not order.across_scopes or order.across_scopes[0].place is not None:
+            return False
+        return not any(
+            scope.aggregates or scope.needs_all_rows or needs_all_rows(scope.where) for scope in order.scopes
+        )
+
+    async def _rows_at_edge(self, devices: DeviceScopes, order: RowOrder, types: DataTypes) -> Rows:
+        """Compute the query for the time range of the newest or oldest stored rows, and for more if that is too few."""
+        assert self._needed_rows, "there is a limit"
+        batches, is_newest = self._batches(devices, order, types), order.across_scopes[0].descending
+        count = self._needed_rows
+        while count <= SCAN_MAX_LIMIT:
+            edge = await batches.edge_time(RowLimit(count, is_newest=is_newest))
+            if edge is None:
+                break
+            span = (edge, GREATEST_TIME) if is_newest else (LEAST_TIME, edge)
+            narrow = _Plan(replace(self._bound, times=time_range(*span, self._bound.times)), self._sources)
+            rows = await all_rows(narrow._ordered_rows(devices, order, types))
+            if len(rows) >= self._needed_rows:
+                return rows
+            count = _MORE_ROWS * max(count, len(devices.devices))
+        return await all_rows(self._ordered_rows(devices, order, types))
 
     # ---- scopes
 
     def _scope_streams(self, order: RowOrder, types: DataTypes) -> Iterator[RowStream]:
         """The rows of the scopes, one after the other. Each is filled alone, so it never gets a value of another."""
         query, scopes = self._query, order.scopes
-        alone = partial(self._raw_rows, order, types)
-        needed_rows = None if order.across_scopes else self._needed_rows
-        if self._has_sample_devices:
-            devices = DeviceAggregates(self._finder, self._bound, self._aggregates.calendar, types)
-            if query.fill or (order.within_scope and not order.across_scopes):
-                yield from devices.each_device(partial(self._sorted_and_filled, order=order))
-            else:
-                yield devices.rows(needed_rows)
+        if not scopes[0].aggregates:
+            yield from map(partial(self._raw_rows, order, types), scopes)
             return
-        if scopes[0].aggregates:
-            offset, limit = (query.offset, query.limit) if self._limit_chooses_windows(order) else (0, None)
-            for scope, groups in self._aggregates.streams(scopes, offset, limit):
-                yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
-            return
-        may_scan = query.by_device and not (order.within_scope or query.fill or query.fill_at)
-        plain = plain_devices(self._finder, scopes, self._bound.times, needed_rows) if may_scan else None
-        if plain is None:
-            yield from map(alone, scopes)
-        else:
-            yield from DeviceBatches(self._finder, plain, types, needed_rows).streams(alone)
+        offset, limit = (query.offset, query.limit) if self._limit_chooses_windows(order) else (0, None)
+        for scope, groups in self._aggregates.streams(scopes, offset, limit):
+            yield self._sorted_and_filled(scope, self._results(scope, groups, types), order)
+
+    def _alone(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
+        """All rows of a device that no batch can compute."""
+        if not scope.aggregates:
+            return self._raw_rows(replace(order, scopes=[scope]), types, scope)
+        return self._sorted_and_filled(scope, self._results(scope, self._aggregates.of_scope(scope), types), order)
 
     def _raw_rows(self, order: RowOrder, types: DataTypes, scope: Scope) -> RowStream:
         """The rows of a scope without aggregates."""
-        if order.within_scope == [_NEWEST_FIRST] and self._can_read_backwards(scope):
+        if order.within_scope == [NEWEST_FIRST] and self._can_read_backwards(scope):
             return self._filled(scope, self._backwards(scope, order.scopes, types))
         limit = None if order.within_scope else self._needed_rows
         return self._sorted_and_filled(scope, self._plain(scope, types, limit), order)
@@ -297,11 +333,7 @@ class _Plan:
     def _filled(self, scope: Scope, stream: RowStream) -> RowStream:
         if self._query.fill is None:
             return stream
-        # If paths need a match, a series that a device lacks is not one whose values are null.
-        outputs = enumerate(scope.outputs, len(scope.labels))
-        places = [place for place, output in outputs if output is not None or not scope.rules.needs_match]
-        columns = {place: self._bound.distinct[place] for place in places}
-        return fill_gaps(stream, self._query.fill, columns, self._context)
+        return fill_gaps(stream, self._query.fill, self._bound.filled_columns(scope), self._context)
 
     def _results(self, scope: Scope, stream: RowStream, types: DataTypes) -> RowStream:
         """The outputs of a scope, from the results of its aggregates."""
@@ -309,8 +341,7 @@ class _Plan:
             stream = materialize(stream, self._context)
         if scope.having is not None:
             stream = filter_rows(stream, scope.result_layout, scope.having)
-        is_sparse = not scope.rules.keeps_empty_rows and self._query.grouping is None
-        return self._outputs(scope, stream, types, is_sparse=is_sparse)
+        return self._outputs(scope, stream, types, is_sparse=self._bound.drops_empty_rows(scope))
 
     def _plain(self, scope: Scope, types: DataTypes, limit: int | None, span: Span | None = None) -> RowStream:
         """The outputs of a scope without aggregates, in order of time. `span` further limits their times."""
@@ -323,8 +354,7 @@ class _Plan:
         stream = filtered_rows(scope, times, self._sources, limit)
         if scope.needs_all_rows:
             stream = materialize(Limit(stream, 0, None if scope.scanned is None else limit), self._context)
-        is_sparse = scope.scanned is None and (not scope.rules.keeps_empty_rows or scope.is_sparse)
-        stream = self._outputs(scope, stream, types, is_sparse=is_sparse)
+        stream = self._outputs(scope, stream, types, is_sparse=self._bound.drops_empty_rows(scope))
         return stream if limit is None or not scope.labels else Limit(stream, 0, limit)
 
     def _outputs(self, scope: Scope, stream: RowStream, types: DataTypes, *, is_sparse: bool = False) -> RowStream:

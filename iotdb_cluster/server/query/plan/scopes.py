@@ -4,7 +4,7 @@ A scope is the whole query, one device of ALIGN BY DEVICE, the series with the s
 of DISABLE ALIGN. Clients repeat their statements, so scopes are cached, and with them all that follows from them.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -33,10 +33,14 @@ from iotdb_cluster.sql.expressions import (
     depth_of,
     parts_of,
     paths_in,
+    with_paths,
 )
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.identity import GroupId
+from iotdb_cluster.types.paths import series_path, split_series
 
 Kinds = Mapping[Expression, SqlType]
 
@@ -63,6 +67,47 @@ class Scope:
     control: Expression | None = None
     having: Expression | None = None
     keys: tuple[Expression | None, ...] = ()
+
+    @cached_property
+    def device(self) -> str | None:
+        """The device of ALIGN BY DEVICE. None unless the scope has series of it, and of no other one."""
+        devices = {split_series(series.path)[0] for series in self.series}
+        return devices.pop() if tuple(map(self.rules.path_text, devices)) == self.labels else None
+
+    @cached_property
+    def columns(self) -> list[ColumnKey]:
+        """The series, as a page of a scan names them."""
+        return [(split_series(series.path)[1], series.data_type) for series in self.series]
+
+    @cached_property
+    def shape(self) -> Hashable:
+        """It is equal for the scopes of one query that differ only in their device."""
+        kinds = [series.schema.logical_type for series in self.series]
+        expressions = (*self.outputs, *self.keys, self.where, self.control, self.having)
+        relative = [part and with_paths(part, lambda path: split_series(path)[1]) for part in expressions]
+        return *self.columns, *kinds, *relative
+
+    def of_device(self, device: str, group: GroupId) -> "Scope":
+        """The scope of ALIGN BY DEVICE for another device with the same measurements."""
+
+        def new_path(path: str) -> str:
+            return series_path(device, split_series(path)[1])
+
+        def moved(expression: Expression | None) -> Expression | None:
+            return expression and with_paths(expression, new_path)
+
+        return Scope(
+            self.rules,
+            labels=(self.rules.path_text(device),),
+            series=tuple([KnownSeries(replace(one.schema, path=new_path(one.path)), group) for one in self.series]),
+            kinds={with_paths(expression, new_path): kind for expression, kind in self.kinds.items()},
+            outputs=tuple(map(moved, self.outputs)),
+            aggregates=tuple([call for call in map(moved, self.aggregates) if isinstance(call, Call)]),
+            where=moved(self.where),
+            control=moved(self.control),
+            having=moved(self.having),
+            keys=tuple(map(moved, self.keys)),
+        )
 
     @cached_property
     def pushed(self) -> tuple[Predicate | None, Expression | None]:
@@ -115,16 +160,15 @@ class Scope:
     @cached_property
     def stored(self) -> AggregatePlan | None:
         """The aggregates, if they can be computed where the points are stored, series by series."""
-        plan = self.standard_calls
-        pushed, residual = self.pushed
-        if plan is None or residual is not None:
-            return None
+        plan = self.pushed_calls
         # A condition on values needs rows. One pass over them serves all series.
-        return None if len(plan.wanted) > 1 and tested_positions(pushed) else plan
+        return None if plan is None or (len(plan.wanted) > 1 and tested_positions(self.pushed[0])) else plan
 
     @cached_property
-    def standard_calls(self) -> AggregatePlan | None:
-        """The aggregates, if all of them follow from partial aggregates of plain series."""
+    def pushed_calls(self) -> AggregatePlan | None:
+        """The aggregates, if all of them follow from partial aggregates of plain series, and all of WHERE is pushed."""
+        if self.pushed[1] is not None:
+            return None
         places = {series.path: place for place, series in enumerate(self.series)}
         calls: list[StoredCall] = []
         for call in self.aggregates:
@@ -179,9 +223,21 @@ class BoundQuery:
     runs: Iterable[Sequence[SeriesRun]] | None = None
     """For SELECT LAST of very many series: all of them, in batches that can be taken once. The scope has a sample."""
     classes: DeviceClasses | None = None
-    """For aggregates of many devices: the scopes have only the samples of these classes."""
+    """For many devices: the scopes have only the samples of these classes."""
 
     @property
     def series(self) -> list[KnownSeries]:
         """All series that the query reads, without repeats."""
         return list({series.path: series for scope in self.scopes for series in scope.series}.values())
+
+    def drops_empty_rows(self, scope: Scope) -> bool:
+        """True if the rows of a scope must be searched for those in which no output has a value."""
+        if scope.aggregates:
+            return not scope.rules.keeps_empty_rows and self.query.grouping is None
+        return scope.scanned is None and (not scope.rules.keeps_empty_rows or scope.is_sparse)
+
+    def filled_columns(self, scope: Scope) -> dict[int, OutputColumn]:
+        """The columns of a scope that FILL changes, by their place."""
+        # If paths need a match, a series that a device lacks is not one whose values are null.
+        outputs = enumerate(scope.outputs, len(scope.labels))
+        return {at: self.distinct[at] for at, output in outputs if output is not None or not scope.rules.needs_match}

@@ -171,9 +171,6 @@ class FragmentCalls(Protocol):
     async def last_points(self, at: Node, request: LastPointsRequest) -> LastPoints:
         """Since format 5. The points of the first series, as many as fit into a response. Raises `SlotMoving`."""
 
-    async def windows(self, at: Node, request: WindowsRequest) -> Sequence[bytes]:
-        """Partial aggregates of each series, as bytes (`query/remote/aggregate_bytes.py`)."""
-
     async def extent(self, at: Node, request: ExtentRequest) -> ExtentAnswer:
         """The amount of data, for EXPLAIN."""
 

@@ -89,6 +89,12 @@ class DeviceClasses:
             self.samples.append(device)
 
     @cached_property
+    def has_matches_below(self) -> bool:
+        """False if each match has as many nodes as its pattern."""
+        depths = {pattern: set(_depths(matches.devices)) for pattern, matches in self.matches.items()}
+        return any(found - {pattern.count(".") - 1} for pattern, found in depths.items())
+
+    @cached_property
     def labels(self) -> Values:
         """The devices as the column `Device` has them."""
         return object_array([self._rules.path_text(each).encode("utf-8", "surrogateescape") for each in self.devices])

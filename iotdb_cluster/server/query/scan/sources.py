@@ -5,13 +5,12 @@ from functools import partial
 
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import SlotMoving
-from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.predicates import Predicate
 from iotdb_cluster.server.query.remote.calls import LastPointsRequest, RowsPage, RowsRequest
 from iotdb_cluster.server.query.result_bytes import unpacked_rows
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
-from iotdb_cluster.server.query.scan.local_members import LocalMembers
+from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.slot_checks import check_held, slots_here
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.columns.frames import Column
@@ -117,10 +116,11 @@ class RemoteRows:
 class Sources:
     """Opens the series of one query and looks up their last points."""
 
-    def __init__(self, node: NodeParts, context: QueryContext, members: LocalMembers) -> None:
-        self.node = node
-        self.context = context
-        self.members = members
+    def __init__(self, finder: RouteFinder) -> None:
+        self.finder = finder
+        self.node = finder.node
+        self.context = finder.context
+        self.members = finder.members
         self._asked: set[tuple[GroupId, Node]] = set()
         """The members on other nodes that may have a reader of this query open."""
 

@@ -10,7 +10,7 @@ from itertools import islice
 from typing import TypeVar
 
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.server.query.aggregate.class_aggregator import scan_condition
+from iotdb_cluster.server.query.aggregate.aggregate_scan import can_scan
 from iotdb_cluster.server.query.answer import Answer, rows_answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.node_parts import NodeParts
@@ -19,6 +19,7 @@ from iotdb_cluster.server.query.plan.pushdown import push_down
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.query.scan.device_classes import ClassCriteria, find_classes
 from iotdb_cluster.server.query.scan.device_matches import devices_with_rows
+from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.show import columns
 from iotdb_cluster.server.query.show.columns import Columns, Row, answer_of
 from iotdb_cluster.server.query.show.series_rows import SeriesRows
@@ -29,7 +30,6 @@ from iotdb_cluster.sql.statements import SchemaFilter, Show, ShowTarget, TimeFil
 from iotdb_cluster.sql.tree import Item, Query
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing, total
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import ROOT, nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern
 from iotdb_cluster.types.plans import FOR_EVER
@@ -230,9 +230,9 @@ class SchemaListing:
         wanted, active = self._statement.filter, None
         if isinstance(wanted, TimeFilter):
             times, is_whole = push_down(wanted.condition, {}, CURRENT)
-            within = scan_condition(times, ()) if is_whole else None
-            if within and not within.values and supports(self._node.cluster.state.format, Feature.SCAN_CLAUSES):
-                return take(await self._devices_between(within.first, within.last))
+            within = scan_condition(times, ())
+            if is_whole and len(within.spans) <= 1 and can_scan(self._node):
+                return take(await self._devices_between(*within.bounds))
             active = {split_series(path)[0] for path in await self._last_times(f"{self._pattern}.*", wanted.condition)}
 
         def fits(device: Listed) -> bool:

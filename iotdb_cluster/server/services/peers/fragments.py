@@ -8,7 +8,7 @@ from iotdb_cluster.errors import MalformedInput, SlotMoving
 from iotdb_cluster.protocol.payloads.backlogs import encode_database_changes, read_database_changes
 from iotdb_cluster.protocol.payloads.device_scans import decode_scan, encode_scan
 from iotdb_cluster.protocol.payloads.devices import decode_page, encode_page
-from iotdb_cluster.protocol.payloads.filters import decode_filter, encode_filter
+from iotdb_cluster.protocol.payloads.filters import decode_filter
 from iotdb_cluster.protocol.payloads.reader import read_all
 from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
@@ -114,26 +114,6 @@ class RemoteFragments:
             deadline_ms=request.timeout_ms,
         )
         return decode_last_points(await self._call(at, "lastPoints", struct, request.timeout_ms), request.series)
-
-    async def windows(self, at: Node, request: WindowsRequest) -> Sequence[bytes]:
-        windows = request.windows
-        struct = structs.GatherRequest(
-            header=self._header(request.group),
-            series=[
-                structs.GatherSeries(
-                    path=one.path,
-                    dataTypeOrdinal=int(one.data_type),
-                    filterBytes=None if one.condition is None else encode_filter(one.condition),
-                    functions=sorted(one.functions),
-                )
-                for one in request.series
-            ],
-            windows=None if windows is None else [windows.start, windows.end, windows.unit, windows.step],
-            consistency=request.consistency,
-            deadline_ms=request.timeout_ms,
-        )
-        answer: structs.GatherAnswer = await self._call(at, "gather", struct, request.timeout_ms)
-        return answer.gathered
 
     async def extent(self, at: Node, request: ExtentRequest) -> ExtentAnswer:
         struct = structs.ExtentRequest(

@@ -9,7 +9,7 @@ import numpy as np
 
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, Mask, ranges
+from iotdb_cluster.storage.columns.frames import Column, Mask, last_of_equal, ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import TIME, Times, Values, blank
 from iotdb_cluster.storage.timeseries.read.chunks import BEGIN, CHUNK, DEVICE, END, FIRST, SOURCE, Chunk, between
@@ -165,12 +165,11 @@ class PageReader:
         """The device, time and values of each row of the page, and where the next page begins."""
         chunks = list(self.reader.chunks(parts))
         rows = [ranges(chunk.parts[:, BEGIN], chunk.parts[:, END] - chunk.parts[:, BEGIN]) for chunk in chunks]
-        devices = self.in_request[parts[:, DEVICE]].repeat(parts[:, END] - parts[:, BEGIN])
         times = np.concatenate([each.source.times(each.number)[own] for each, own in zip(chunks, rows, strict=True)])
-        devices, times, targets = _merged(devices, times)
+        devices, times, targets = _merged(self.in_request[parts[:, DEVICE]], parts[:, END] - parts[:, BEGIN], times)
         count, end = self._cut(devices, times, end, limits.cells)
         devices, times = devices[:count], times[:count]
-        chosen = self.columns.of_devices(devices)
+        chosen = self.columns.of_devices(devices[last_of_equal(devices)])
         builder = _PageBuilder([*dict.fromkeys([*chosen, *self.columns.tested])], count)
         for chunk, own, own_targets in zip(chunks, rows, np.split(targets, np.cumsum([*map(len, rows)])), strict=False):
             self.check()
@@ -248,24 +247,30 @@ class _PageBuilder:
         return {key: kept_rows(self.values[key], self._valid[key], self.exists) for key in keys}
 
 
-def _merged(devices: Positions, times: Times) -> tuple[Positions, Times, Positions]:
-    """The different pairs of device and time, sorted, and for each given row the position of its pair."""
-    if _is_sorted(devices, times):
-        return devices, times, np.arange(len(times))
-    # Sources mostly follow each other in time, and then a sort by device is enough.
-    order = np.argsort(devices, kind="stable")
-    if not _is_sorted(devices[order], times[order]):
-        order = np.lexsort((times, devices))
+def _merged(of_parts: Positions, counts: Positions, times: Times) -> tuple[Positions, Times, Positions]:
+    """The different pairs of device and time, sorted, and for each given row the position of its pair.
+
+    `of_parts` has the device of each part, and `counts` its rows, of which it has at least one.
+    """
+    ends = counts.cumsum()
+    firsts, lasts = times[ends - counts], times[ends - 1]
+    order = np.lexsort((firsts, of_parts))
+    earlier, later = order[:-1], order[1:]
+    if ((of_parts[earlier] != of_parts[later]) | (lasts[earlier] < firsts[later])).all():
+        # The parts of a device mostly follow each other in time. Then only they must be sorted, and not their rows.
+        begins = np.empty_like(counts)
+        begins[order] = counts[order].cumsum() - counts[order]
+        targets = ranges(begins, counts)
+        sorted_times = np.empty_like(times)
+        sorted_times[targets] = times
+        return of_parts[order].repeat(counts[order]), sorted_times, targets
+    devices = of_parts.repeat(counts)
+    order = np.lexsort((times, devices))
     devices, times = devices[order], times[order]
     is_new = np.append(True, (devices[1:] != devices[:-1]) | (times[1:] != times[:-1]))
     targets = np.empty(len(order), np.int64)
     targets[order] = is_new.cumsum() - 1
     return devices[is_new], times[is_new], targets
-
-
-def _is_sorted(devices: Positions, times: Times) -> bool:
-    """True if rows are sorted by device and time, and no device has a time twice."""
-    return bool(((devices[1:] > devices[:-1]) | ((devices[1:] == devices[:-1]) & (times[1:] > times[:-1]))).all())
 
 
 def _as_slice(positions: Positions) -> Positions | slice:

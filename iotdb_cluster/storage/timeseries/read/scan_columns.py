@@ -52,5 +52,5 @@ class ScanColumns:
 
     def of_devices(self, devices: Positions) -> list[ColumnKey]:
         """The chosen columns of the devices at some positions, sorted."""
-        kinds = np.flatnonzero(np.bincount(self.kind_of[devices]))  # There may be a position for each row of a page.
+        kinds = np.flatnonzero(np.bincount(self.kind_of[devices]))
         return sorted({key for kind in kinds.tolist() for key in self.chosen[kind]})

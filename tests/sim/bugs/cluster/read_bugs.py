@@ -3,11 +3,9 @@
 from dataclasses import replace
 from itertools import count, islice
 
-from iotdb_cluster.server.query.aggregate.local_aggregator import _Database
-from iotdb_cluster.server.query.plan import by_device
 from iotdb_cluster.server.query.remote.calls import ScanRequest
-from iotdb_cluster.server.query.scan import devices, store_pages
-from iotdb_cluster.server.query.scan.aggregate_pages import aggregate_page
+from iotdb_cluster.server.query.scan import devices, store_pages, whole_devices
+from iotdb_cluster.server.query.scan.aggregate_pages import _PageAggregator, aggregate_page
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
@@ -18,7 +16,7 @@ from tests.sim.cluster.spreading import SpreadWorld
 from tests.sim.cluster.thresholds import has_low_thresholds
 from tests.sim.cluster.world import World
 
-_open_database = _Database.__init__
+_open_aggregates = _PageAggregator.__init__
 _last_point = Sources.last_point
 _page = DeviceScanner.page
 _homes = devices._homes
@@ -29,10 +27,10 @@ def many_series_ignore_deletions(self, source):
     return iter(())
 
 
-def overwritten_points_count_twice(self, reader, *arguments, **options):
+def overwritten_points_count_twice(self, scan, aggregation, pages):
     """An aggregate takes both the old value of a point, from a file, and the new one."""
-    reader._repeated = lambda parts, times: iter(())
-    _open_database(self, reader, *arguments, **options)
+    pages.reader._repeated = lambda parts, times: iter(())
+    _open_aggregates(self, scan, aggregation, pages)
 
 
 def last_value_outlives_its_overwrite(self, series, first, last):
@@ -105,12 +103,12 @@ _UNCHECKED = _bug(devices, "ScanRequest", scan_names_no_slots, 0)
 
 BUGS = [
     (_bug(DatabaseReader, "_deletions_in", many_series_ignore_deletions, 10), _seeds_of(World)),
-    (_bug(_Database, "__init__", overwritten_points_count_twice, 20), _seeds_of(World)),
+    (_bug(_PageAggregator, "__init__", overwritten_points_count_twice, 20), _seeds_of(World)),
     (_bug(Sources, "last_point", last_value_outlives_its_overwrite, 20), _seeds_of(World, is_low=False)),
     (_bug(LastPointSearch, "run", last_points_are_in_the_last_rows, 20), _seeds_of(World)),
     (_bug(DeviceScanner, "page", next_page_skips_a_row, 20), _seeds_of(World)),
     (_bug(DeviceScanner, "page", next_page_repeats_its_device, 20), _seeds_of(World)),
-    (_bug(by_device, "scan_devices", devices_end_with_their_page, 20), _seeds_of(World)),
+    (_bug(whole_devices, "scan_devices", devices_end_with_their_page, 20), _seeds_of(World)),
     (_bug(store_pages, "aggregate_page", aggregates_end_with_their_page, 20), _seeds_of(World)),
     (_bug(devices, "_homes", scan_skips_devices_that_have_moved, 20, also=_UNCHECKED), _seeds_of(SpreadWorld)),
 ]

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Sequence
-from functools import partial
 from math import inf
 from random import Random
 
@@ -11,20 +10,19 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS, Aggregator, stored_aggregator
-from iotdb_cluster.server.query.aggregate.local_aggregator import LocalAggregator
-from iotdb_cluster.server.query.aggregate.local_series import LocalSeries, WantedSeries
-from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates, SeriesAggregates
+from iotdb_cluster.server.query.aggregate import scan_plan
+from iotdb_cluster.server.query.aggregate.aggregators import LAST_FUNCTIONS
+from iotdb_cluster.server.query.aggregate.scan_plan import WantedSeries, planned_scans
+from iotdb_cluster.server.query.functions.partial_aggregates import Function, SeriesAggregates
 from iotdb_cluster.server.query.functions.windows import Grid, Windows
-from iotdb_cluster.server.query.remote.calls import WindowsOfSeries
 from iotdb_cluster.server.query.scan import part_aggregator
+from iotdb_cluster.server.query.scan.group_tables import GroupTable
 from iotdb_cluster.storage.columns.values import NUMBERS
 from iotdb_cluster.storage.timeseries.read.chunks import LAST, FileSource
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
-from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType
-from tests.server.query.local_series import GUARD, path_of, within
+from tests.server.query.local_series import by_readers, by_scans
 from tests.storage.timeseries.conftest import Bench
 from tests.storage.timeseries.timeseries_disk import MemoryDisk
 from tests.storage.timeseries.timeseries_model import tablet
@@ -34,12 +32,6 @@ NO_SUMS = frozenset(Function) - {Function.SUM, Function.AVG, Function.EXTREME}
 EITHER_ZERO = {Function.MIN_VALUE, Function.MAX_VALUE, Function.EXTREME}
 """0.0 and -0.0 are equal, so either may be the result."""
 EVERY = dict.fromkeys(NUMBERS, frozenset(Function))
-
-
-def alone(store: GroupStore, one: WantedSeries, bounds: tuple[int, int]) -> Aggregator:
-    series = WindowsOfSeries(path_of(one), one.data_type, within(*bounds), one.functions)
-    read, last_point = partial(store.open_series, series.path), partial(store.last_point, series.path, one.data_type)
-    return stored_aggregator(series, one.position, None, read, last_point, GUARD)
 
 
 def same(one: SeriesAggregates, other: SeriesAggregates, functions: frozenset[Function]) -> None:
@@ -76,35 +68,20 @@ def compare(world: World, random: Random) -> None:
         windows = Windows(start, end, random.randint(1, step), step)
         bounds = max(bounds[0], start), min(bounds[1], end)
     only_last = windows is None and random.random() < 0.5
-    wanted: Sequence[WantedSeries] = [
-        WantedSeries(
-            at,
-            *split_series(path),
-            data_type,
-            LAST_FUNCTIONS if only_last else frozenset(Function) if data_type in NUMBERS else NO_SUMS,
-        )
-        for at, (path, data_type) in enumerate(sorted(world.model.types.items()))
-        if random.random() < 0.8
-    ]
-    devices = {one.device for one in wanted}
-    by_position = {one.position: one for one in wanted}
-    together = LocalAggregator(
-        partial(store.open_devices, devices, len(wanted)),
-        LocalSeries(wanted),
-        bounds,
-        lambda position: alone(store, by_position[position], bounds),
-        GUARD,
-        only_last=only_last,
-    )
-    one_by_one = [alone(store, one, bounds) for one in wanted]
+    wanted = []
+    for position, (path, data_type) in enumerate(sorted(world.model.types.items())):
+        device, name = split_series(path)
+        functions = LAST_FUNCTIONS if only_last else frozenset(Function) if data_type in NUMBERS else NO_SUMS
+        if random.random() < 0.8:
+            wanted.append(WantedSeries(position, device, (name, data_type), functions))
+    together = by_scans(store, wanted, bounds, random.choice((200, 1 << 20)))
+    one_by_one = by_readers(store, wanted, bounds)
     for grid in Grid.of(windows).blocks(random.choice((1, 1 << 18))):
-        found = asyncio.run(together.aggregate(grid))
-        assert by_position.keys() == found.keys()
-        for one, aggregator in zip(wanted, one_by_one, strict=True):
-            same(found[one.position], asyncio.run(aggregator.aggregate(grid))[one.position], one.functions)
-    together.close()
-    for aggregator in one_by_one:
-        aggregator.close()
+        found, expected = (asyncio.run(aggregator.aggregate(grid)) for aggregator in (together, one_by_one))
+        assert expected.keys() == found.keys()
+        for one in wanted:
+            same(found[one.position], expected[one.position], one.functions)
+    one_by_one.close()
 
 
 @pytest.mark.slow
@@ -141,20 +118,9 @@ def test_last_rows_do_not_need_old_files(monkeypatch: pytest.MonkeyPatch) -> Non
 
 def sums_of(bench: Bench, devices: Sequence[str]) -> list[float]:
     """The sum of the series `x` of each device, read together."""
-    wanted = [
-        WantedSeries(at, device, "x", DataType.DOUBLE, frozenset({Function.SUM})) for at, device in enumerate(devices)
-    ]
-    bounds = (0, 99)
-    together = LocalAggregator(
-        partial(bench.store.open_devices, devices, len(wanted)),
-        LocalSeries(wanted),
-        bounds,
-        lambda position: alone(bench.store, wanted[position], bounds),
-        GUARD,
-        only_last=False,
-    )
-    found = asyncio.run(together.aggregate(Grid.of(None)))
-    together.close()
+    key, functions = ("x", DataType.DOUBLE), frozenset({Function.SUM})
+    wanted = [WantedSeries(position, device, key, functions) for position, device in enumerate(devices)]
+    found = asyncio.run(by_scans(bench.store, wanted, (0, 99)).aggregate(Grid.of(None)))
     return [found[one.position].result(Function.SUM).values.item() for one in wanted]
 
 
@@ -177,10 +143,35 @@ def test_one_merge_takes_a_limited_number_of_runs(monkeypatch: pytest.MonkeyPatc
         bench.write(tablet(device, {"x": (DataType.DOUBLE, [number, 0.5])}, [1, 2]))
     bench.flush()
     merged: list[int] = []
-    merge = PartialAggregates.merge
-    monkeypatch.setattr(
-        PartialAggregates, "merge", lambda self, at, *rest: merged.append(len(at)) or merge(self, at, *rest)
-    )
-    monkeypatch.setattr(part_aggregator, "BATCH_RUNS", 3)
+    add = GroupTable.add
+
+    def noting_runs(table, places, *rest):
+        merged.extend([len(places)] if table.partials else [])
+        add(table, places, *rest)
+
+    monkeypatch.setattr(GroupTable, "add", noting_runs)
+    monkeypatch.setattr(part_aggregator, "BATCH_RUNS", 6)  # Each part has a run of rows and one of values.
     assert [number + 0.5 for number in range(7)] == sums_of(bench, devices)
     assert merged == [3, 3, 1]
+
+
+def scans_for(names_of_devices):
+    """The number of devices and of columns in each scan."""
+    series = [(device, name) for device, names in enumerate(names_of_devices) for name in names]
+    wanted = [
+        WantedSeries(position, f"root.sg.d{device}", (str(name), DataType.INT32), frozenset(Function))
+        for position, (device, name) in enumerate(series)
+    ]
+    scans = planned_scans(wanted)
+    assert all(len(set(scan.devices)) == len(scan.devices) for scan in scans)
+    return [(len(scan.devices), len(scan.columns)) for scan in scans]
+
+
+def test_devices_share_a_scan_unless_most_of_its_cells_would_be_unwanted():
+    assert [(300, 3)] == scans_for(["ab", "bc", "a"] * 100)
+    assert [(34, 34), (34, 34), (32, 32)] == scans_for([number] for number in range(100))
+
+
+def test_a_wide_device_needs_several_scans(monkeypatch):
+    monkeypatch.setattr(scan_plan, "_MOST_COLUMNS", 3)
+    assert [(2, 3), (3, 2)] == scans_for(["abcd", "abcd", "e"])

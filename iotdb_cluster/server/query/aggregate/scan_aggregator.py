@@ -1,0 +1,130 @@
+"""Aggregates many series by scans of devices, on this node or another one."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import count, repeat
+from math import gcd
+
+import numpy as np
+
+from iotdb_cluster.server.query.aggregate.scan_plan import PlannedScan, ScanColumn
+from iotdb_cluster.server.query.functions.partial_aggregates import PartialAggregates, SeriesAggregates
+from iotdb_cluster.server.query.functions.windows import Grid, Groups
+from iotdb_cluster.server.query.scan.devices import DeviceCursor
+from iotdb_cluster.server.query.scan.group_tables import PARTIAL_NAMES
+from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition
+from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.columns.runs import Positions, Runs
+from iotdb_cluster.storage.columns.values import Values
+from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.types.devices import Aggregation, DeviceScan, PartialFunction, RowChoice
+
+
+@dataclass(frozen=True, slots=True)
+class ScanAggregator:
+    """An `Aggregator` that keeps nothing open. Its windows may also overlap."""
+
+    _open_cursor: Callable[[DeviceScan], DeviceCursor]
+    _planned: Sequence[PlannedScan]
+    _condition: ScanCondition
+
+    async def aggregate(self, grid: Grid) -> Mapping[int, SeriesAggregates]:
+        """If the members of a class are kept apart, the result of a series has the windows of one after the other."""
+        aggregates: dict[int, SeriesAggregates] = {}
+        for planned in self._planned:
+            tables = [_table_of(column, grid) for column in planned.columns]
+            for scan in self._scans(planned, grid):
+                cursor = self._open_cursor(scan)
+                while cursor.has_more:
+                    positions, page = await cursor.next_page()
+                    panes = _Panes(page, planned.group_of[positions], grid)
+                    for column, table in zip(planned.columns, tables, strict=True):
+                        panes.add_to(table, column)
+            for column, table in zip(planned.columns, tables, strict=True):
+                aggregates.update(zip(column.positions, map(SeriesAggregates, repeat(table), count()), strict=False))
+        return aggregates
+
+    def close(self) -> None:
+        """There is nothing to free."""
+
+    def _scans(self, planned: PlannedScan, grid: Grid) -> Iterator[DeviceScan]:
+        """One for each time range of the condition."""
+        windows = grid.windows
+        width = 0 if windows is None or grid.count == 1 else gcd(windows.unit, windows.step)
+        aggregation = Aggregation(planned.group_of.tolist(), planned.partials, width, origin=grid.first)
+        end = int(grid.lasts()[-1])
+        for first, last in self._condition.spans:
+            yield DeviceScan(
+                devices=planned.devices,
+                measurements=None,
+                first=max(first, grid.first),
+                last=min(last, end),
+                rows=RowChoice.ALL,
+                condition=self._condition.values,
+                aggregation=aggregation,
+            )
+
+
+def _table_of(column: ScanColumn, grid: Grid) -> PartialAggregates:
+    size = column.groups_per_series
+    cells = grid if size == 1 else Grid(size * grid.count)
+    return PartialAggregates(column.key[1], cells, column.functions, len(column.positions))
+
+
+class _Panes:
+    """The rows of a page. Each has the partial aggregates of one group in one *pane*.
+
+    The windows of a scan follow each other without gaps. If those of the query overlap or leave gaps, each of them
+    consists of several shorter ones, its panes. Otherwise a pane is a whole window.
+    """
+
+    def __init__(self, page: DevicePage, groups: Positions, grid: Grid) -> None:
+        """`groups` has the group of each device of the page."""
+        self._page = page
+        self._window_count = grid.count
+        self._group_of_row = groups.repeat(page.counts)
+        self._rows_of_bins: Groups | None = None
+        if grid.windows is None or grid.count == 1 or grid.windows.unit == grid.windows.step:
+            self._group_of_bin = self._group_of_row
+            self._window_of_bin = (grid if grid.count > 1 else Grid(1)).windows_of(page.times, page.times)
+            return
+        groups, counts = np.unique(self._group_of_row, return_counts=True)
+        self._rows_of_bins = Groups.of(grid).in_parts(page.times, counts.cumsum())
+        self._group_of_bin = groups.repeat(grid.count)
+        self._window_of_bin = np.tile(np.arange(grid.count), len(groups))
+
+    def add_to(self, table: PartialAggregates, column: ScanColumn) -> None:
+        columns = self._page.columns
+        is_wanted = (column.place_of >= 0)[self._group_of_row]
+        probed = {probe.series: columns[probe.column] for probe in column.probes if probe.column in columns}
+        check_no_wider({key: cells for key, cells in probed.items() if key is not None}, column.key, is_wanted)
+        some_cells = columns.get(column.partials[0].column)
+        if some_cells is None:
+            return
+        (bins,) = (is_wanted if some_cells.valid is None else is_wanted & some_cells.valid).nonzero()
+        partials = {partial.function: columns[partial.column].values[bins] for partial in column.partials}
+        if self._rows_of_bins is not None and len(bins):
+            bins, begins, ends = self._rows_of_bins.runs(bins)
+            partials = {function: _combined(function, values, begins, ends) for function, values in partials.items()}
+        # A count that no function needs only has to show that there are points. Such times have no meaning.
+        unneeded = np.ones(len(bins), np.int64)
+        table.merge(
+            column.place_of[self._group_of_bin[bins]] * self._window_count + self._window_of_bin[bins],
+            partials.get(PartialFunction.COUNT, unneeded),
+            partials.get(PartialFunction.MIN_TIME, unneeded),
+            partials.get(PartialFunction.MAX_TIME, unneeded),
+            {name: partials[function] for function, name in PARTIAL_NAMES.items() if function in partials},
+        )
+
+
+def _combined(function: PartialFunction, values: Values, begins: Positions, ends: Positions) -> Values:
+    """One partial aggregate for each run of panes."""
+    if not len(begins) or function is PartialFunction.MIN_TIME:
+        return values[begins]
+    if function is PartialFunction.MAX_TIME:
+        return values[ends - 1]
+    if function is PartialFunction.COUNT:
+        before = np.append(0, values.cumsum())
+        counts: Values = before[ends] - before[begins]
+        return counts
+    return Runs(begins, ends).reduced(PARTIAL_NAMES[function], values)

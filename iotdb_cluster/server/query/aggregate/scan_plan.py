@@ -1,0 +1,129 @@
+"""Arranges the series of an aggregation as scans of devices: by device to ask for them, and by column to collect."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import accumulate, chain, repeat
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.server.query.functions.partial_aggregates import Function
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.columns.frames import ranges
+from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.types.devices import SCAN_MAX_PARTIALS, Partial, PartialFunction
+from iotdb_cluster.types.widening import wider_types
+
+_NEEDED = {
+    Function.COUNT: (PartialFunction.COUNT,),
+    Function.SUM: (PartialFunction.COUNT, PartialFunction.SUM),
+    Function.AVG: (PartialFunction.COUNT, PartialFunction.SUM),
+    Function.MIN_TIME: (PartialFunction.MIN_TIME,),
+    Function.MAX_TIME: (PartialFunction.MAX_TIME,),
+    Function.MIN_VALUE: (PartialFunction.LEAST,),
+    Function.MAX_VALUE: (PartialFunction.GREATEST,),
+    Function.FIRST_VALUE: (PartialFunction.MIN_TIME, PartialFunction.FIRST),
+    Function.LAST_VALUE: (PartialFunction.MAX_TIME, PartialFunction.LAST),
+    Function.EXTREME: (PartialFunction.LEAST, PartialFunction.GREATEST),
+}
+
+_MOST_COLUMNS = SCAN_MAX_PARTIALS // 16
+"""No column needs 16 partial aggregates, even with its probes."""
+
+_CELLS_PER_SERIES = 4
+_SPARE_CELLS = 1_024
+"""A page has each column for each device. So devices share a scan only while few of these cells are unwanted."""
+
+
+class WantedSeries(NamedTuple):
+    """A series at a position of a selection, and the functions to compute."""
+
+    position: int
+    device: str
+    key: ColumnKey
+    functions: frozenset[Function]
+
+
+class Members(NamedTuple):
+    """The devices for which each sample stands. They are merged, unless it `keeps_apart` their results."""
+
+    of_sample: Mapping[str, Sequence[str]]
+    keeps_apart: bool = False
+
+
+class ScanColumn:
+    """One measurement in some groups of a scan. Its table has a place for each of these groups."""
+
+    def __init__(self, series: Sequence[WantedSeries], first_groups: Sequence[int], size: int, count: int) -> None:
+        """Each series has `size` groups from its first one on. The scan has `count` groups."""
+        self.key = key = series[0].key
+        self.positions = [one.position for one in series]
+        self.groups_per_series = size
+        self.place_of: Positions = np.full(count, -1, np.int64)
+        """For each group of the scan, its place in the table, or -1."""
+        self.place_of[ranges(np.array(first_groups), np.full(len(series), size))] = np.arange(len(series) * size)
+        self.functions = frozenset[Function]().union(*{one.functions for one in series})
+        needed = sorted({partial for function in self.functions for partial in _NEEDED[function]})
+        self.partials = [Partial(function, key) for function in needed]
+        self.probes = [Partial(needed[0], (key[0], wider)) for wider in wider_types(key[1])]
+        """A group has a result for one of them only if its series was widened after the query had found it."""
+
+
+class PlannedScan:
+    """One scan, whatever its times and its condition are. Queries in several threads may share it."""
+
+    def __init__(self, of_devices: Sequence[Sequence[WantedSeries]], members: Members | None) -> None:
+        """Each item has the series of another device, or of another sample."""
+        names = [series[0].device for series in of_devices]
+        read: Sequence[Sequence[str]] = [(name,) if members is None else members.of_sample[name] for name in names]
+        self.devices = tuple(chain.from_iterable(read))
+        is_merged = members is not None and not members.keeps_apart
+        sizes = [1] * len(read) if is_merged else list(map(len, read))
+        self.group_of: Positions = np.arange(sum(sizes))
+        """For each device."""
+        if is_merged:
+            self.group_of = self.group_of.repeat(list(map(len, read)))
+        alike: dict[tuple[ColumnKey, int], list[tuple[WantedSeries, int]]] = {}
+        for series, size, first_group in zip(of_devices, sizes, accumulate(sizes, initial=0), strict=False):
+            for one in series:
+                alike.setdefault((one.key, size), []).append((one, first_group))
+        self.columns = [
+            ScanColumn([one for one, _ in pairs], [group for _, group in pairs], size, sum(sizes))
+            for (_, size), pairs in alike.items()
+        ]
+        self.partials = tuple(dict.fromkeys(chain.from_iterable(one.partials + one.probes for one in self.columns)))
+
+
+def planned_scans(wanted: Iterable[WantedSeries], members: Members | None = None) -> list[PlannedScan]:
+    """Usually one scan serves all series. Very many measurements, or very different devices, need several."""
+    of_device: dict[str, list[WantedSeries]] = {}
+    for series in wanted:
+        of_device.setdefault(series.device, []).append(series)
+    alike: dict[frozenset[ColumnKey], list[Sequence[WantedSeries]]] = {}
+    for of_one in of_device.values():
+        for begin in range(0, len(of_one), _MOST_COLUMNS):
+            some = of_one[begin : begin + _MOST_COLUMNS]
+            alike.setdefault(frozenset([series.key for series in some]), []).append(some)
+    return list(map(PlannedScan, _packed(alike), repeat(members)))
+
+
+def _packed(
+    alike: Mapping[frozenset[ColumnKey], Sequence[Sequence[WantedSeries]]],
+) -> Iterator[list[Sequence[WantedSeries]]]:
+    """No scan gets a device twice: of two parts of a device, at least one fills `_MOST_COLUMNS` by itself."""
+    devices: list[Sequence[WantedSeries]] = []
+    keys: frozenset[ColumnKey] = frozenset()
+    series_count = 0
+    for own_keys, own_devices in alike.items():
+        own_count = len(own_keys) * len(own_devices)
+        width = len(keys | own_keys)
+        most_cells = _CELLS_PER_SERIES * (series_count + own_count) + _SPARE_CELLS
+        if devices and (width > _MOST_COLUMNS or width * (len(devices) + len(own_devices)) > most_cells):
+            yield devices
+            devices = []
+            keys = frozenset()
+            series_count = 0
+        devices += own_devices
+        keys |= own_keys
+        series_count += own_count
+    if devices:
+        yield devices

@@ -1,0 +1,101 @@
+"""Translates a condition to the form in which a scan of devices tests it."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, product
+from math import prod
+from typing import NamedTuple
+
+from iotdb_cluster.server.query.predicates import AllOf, Never, Predicate, TimeTest, ValueTest, tested_positions
+from iotdb_cluster.server.query.selection import KnownSeries
+from iotdb_cluster.storage.columns.filters import time_bounds
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
+from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTest
+from iotdb_cluster.types.filters import Compare, CompareOp
+from iotdb_cluster.types.paths import split_series
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
+
+_MOST_TERMS = 16
+"""An OR of ANDs is multiplied out, as long as that gives no more terms than this."""
+
+
+class ScanCondition(NamedTuple):
+    """It holds at least wherever the translated condition does."""
+
+    spans: tuple[Span, ...]
+    """The ascending time ranges in which rows can pass."""
+    values: Condition
+    is_whole: bool
+    """False if a part had no translation, so that the rows must be tested again."""
+
+    @property
+    def bounds(self) -> Span:
+        """The first and the last time of all spans. Without a span, the first is the greater one."""
+        return (self.spans[0][0], self.spans[-1][1]) if self.spans else (GREATEST_TIME, LEAST_TIME)
+
+    @property
+    def test_count(self) -> int:
+        return _count_of(self.values)
+
+
+def scan_condition(predicate: Predicate | None, series: Sequence[KnownSeries]) -> ScanCondition:
+    """A scan tests each device by itself. So the tested series must be those of the device that is read."""
+    times: list[list[Span]] = []
+    values: Condition = ()
+    is_whole = True
+    for term in _conjuncts(predicate):
+        if not tested_positions(term):
+            times.append(_spans_of(term))
+        elif (tests := _on_values(term, series)) is not None and _count_of(values + tests) <= SCAN_MAX_TESTS:
+            values += tests
+        else:
+            is_whole = False
+    return ScanCondition(tuple(_in_all(times)), values, is_whole)
+
+
+def _count_of(condition: Condition) -> int:
+    return sum(max(1, len(tests)) for tests in condition)
+
+
+def _conjuncts(predicate: Predicate | None) -> Iterator[Predicate]:
+    if isinstance(predicate, AllOf):
+        yield from chain.from_iterable(map(_conjuncts, predicate.terms))
+    elif predicate is not None:
+        yield predicate
+
+
+def _spans_of(predicate: Predicate) -> list[Span]:
+    """The times at which a condition without tests of values holds."""
+    match predicate:
+        case TimeTest(Compare(CompareOp.NEQ, kind, constant)):
+            return spans_without(_spans_of(TimeTest(Compare(CompareOp.EQ, kind, constant))))
+        case TimeTest(test):
+            first, last = time_bounds(test)
+            return [(first, last)] if first <= last else []
+        case Never() | ValueTest():
+            return []
+    of_terms = list(map(_spans_of, predicate.terms))
+    if isinstance(predicate, AllOf):
+        return _in_all(of_terms)
+    return spans_without(spans_without(chain.from_iterable(of_terms)))
+
+
+def _in_all(of_terms: Iterable[list[Span]]) -> list[Span]:
+    return spans_without(chain.from_iterable(map(spans_without, of_terms)))
+
+
+def _on_values(predicate: Predicate, series: Sequence[KnownSeries]) -> Condition | None:
+    match predicate:
+        case TimeTest():
+            return None
+        case Never():
+            return ((),)
+        case ValueTest(position, _, test):
+            return ((MeasurementTest(split_series(series[position].path)[1], test.op, test.constant.value),),)
+    of_terms = [tests for term in predicate.terms if (tests := _on_values(term, series)) is not None]
+    if len(of_terms) < len(predicate.terms):
+        return None
+    if isinstance(predicate, AllOf):
+        return tuple(chain.from_iterable(of_terms))
+    if prod(map(len, of_terms)) > _MOST_TERMS:
+        return None
+    return tuple(tuple(chain.from_iterable(choice)) for choice in product(*of_terms))
