@@ -17,6 +17,7 @@ from pathlib import Path
 
 from tests.random_sql.cluster import Cluster, Refused
 from tests.random_sql.database import Database, Mistake
+from tests.random_sql.fleet import fleet_scenario
 from tests.random_sql.queries import Consistent, Query
 from tests.random_sql.scenario import scenario
 from tests.random_sql.shrinking import shortest
@@ -54,12 +55,13 @@ def play_seeds(seeds: Iterator[int], directory: Path) -> Counter[type[Step]]:
             if cluster is None or cluster.has_grown:
                 running.close()
                 cluster = running.enter_context(Cluster(directory / str(seed)))
-            databases = cluster.databases()
-            steps = scenario(seed, databases)
-            failed = play(steps, cluster, databases)
-            if failed is not None:
-                raise Failure(report(seed, steps[: failed[0] + 1], failed[1], cluster, databases))
-            played.update(type(step) for step in steps)
+            for steps_of in (fleet_scenario, scenario) if seed % 3 == 2 else (scenario,):
+                databases = cluster.databases()
+                steps = steps_of(seed, databases)
+                failed = play(steps, cluster, databases)
+                if failed is not None:
+                    raise Failure(report(seed, steps[: failed[0] + 1], failed[1], cluster, databases))
+                played.update(type(step) for step in steps)
     return played
 
 

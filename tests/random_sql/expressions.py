@@ -3,6 +3,7 @@
 import math
 import operator
 import random
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -18,6 +19,8 @@ OPERATORS = {
     "=": operator.eq, "!=": operator.ne, "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge,
 }  # fmt: skip
 ARITHMETIC = {"+": operator.add, "-": operator.sub, "*": operator.mul}
+OF_STRINGS = {"upper": str.upper, "lower": str.lower, "length": len}
+PATTERNS = ("a%", "%b", "_", "%", "z_", "B")
 CONSTANTS: Mapping[str, tuple[Value, ...]] = {
     "BOOLEAN": (True, False),
     "INT32": (-(2**31), *range(-4, 5)),
@@ -51,14 +54,22 @@ class Term:
                 return f"({first} IN ({', '.join(map(str, others))}))"
             case "BETWEEN":
                 return f"({first} BETWEEN {others[0]} AND {others[1]})"
+            case "CASE":
+                return f"(CASE WHEN {first} THEN {others[0]} ELSE {others[1]} END)"
+            case function if function in OF_STRINGS:
+                return f"{function}({first})"
         return f"({first} {self.op} {others[0]})"
 
     @property
     def names(self) -> set[str]:
         """The measurements in it."""
+        return set(self.names_in_order)
+
+    @property
+    def names_in_order(self) -> list[str]:
         if self.op in ("name", "value"):
-            return {self.arguments[0]} - {"time"} if self.op == "name" else set()
-        return {name for each in self.arguments for name in each.names}
+            return [self.arguments[0]] if self.op == "name" and self.arguments[0] != "time" else []
+        return [name for each in self.arguments for name in each.names_in_order]
 
     def value(self, row: Row, dialect: str) -> Any:
         """None is null."""
@@ -67,6 +78,8 @@ class Term:
         first, *others = values = [each.value(row, dialect) for each in self.arguments]
         if self.op == "IS NULL":
             return first is None
+        if self.op == "CASE":
+            return others[0] if first else others[1]
         if self.op in ("AND", "OR"):
             decisive = self.op == "OR"
             return decisive if decisive in values else None if None in values else not decisive
@@ -75,6 +88,10 @@ class Term:
         match self.op:
             case "NOT":
                 return not first
+            case "LIKE":
+                return re.fullmatch(others[0].replace("%", ".*").replace("_", "."), first) is not None
+            case function if function in OF_STRINGS:
+                return OF_STRINGS[function](first)
             case "IN":
                 return any(_compares("=", first, each, dialect) for each in others)
             case "BETWEEN":
@@ -102,6 +119,15 @@ class Terms:
         self._types = types
         self._times = times
         self.numbers = [each for each, data_type in types.items() if data_type in NUMBERS]
+        self.strings = [each for each, data_type in types.items() if data_type == "TEXT"]
+
+    def string(self) -> Term:
+        """A measurement of strings, or an expression that gives strings."""
+        draw = self._draw
+        first, kind = name(draw.choice(self.strings)), draw.random()
+        if kind < 0.3:
+            return Term(draw.choice(("upper", "lower")), (first,))
+        return Term("CASE", (self.condition(0), first, constant("other"))) if kind < 0.5 else first
 
     def number(self) -> Term:
         """A measurement of numbers, or arithmetic."""
@@ -109,6 +135,8 @@ class Terms:
         first = name(draw.choice(self.numbers))
         if draw.random() < 0.5:
             return first
+        if draw.random() < 0.2:
+            return Term("CASE", (Term(">", (name(draw.choice(self.numbers)), constant(0))), first, constant(0.5)))
         other = name(draw.choice(self.numbers)) if draw.random() < 0.3 else constant(draw.choice((0, 2, -3, 0.5)))
         return Term(draw.choice("+-" if other.names else "+-*"), (first, other))
 
@@ -123,6 +151,8 @@ class Terms:
             return Term(op, (name("time"), constant(draw.choice(self._times))))
         if kind < 0.66 and self.numbers and (number := self.number()).op != "name":
             return Term(op, (number, constant(draw.choice(CONSTANTS["DOUBLE"]))))
+        if self.strings and draw.random() < 0.2:
+            return self._of_string(op)
         measurement, data_type = draw.choice(list(self._types.items()))
         if kind < 0.72:
             return Term("IS NULL", (name(measurement),))
@@ -130,3 +160,11 @@ class Terms:
         if kind < 0.82:
             return Term(draw.choice(("IN", "BETWEEN")), (name(measurement), one, other))
         return Term(op, (name(measurement), one))
+
+    def _of_string(self, op: str) -> Term:
+        draw = self._draw
+        subject = name(draw.choice(self.strings))
+        like = Term("LIKE", (subject, constant(draw.choice(PATTERNS))))
+        by_length = Term(op, (Term("length", (subject,)), constant(draw.randint(0, 3))))
+        by_case = Term(op, (Term("lower", (subject,)), constant(draw.choice(CONSTANTS["TEXT"]))))
+        return draw.choice((like, by_length, by_case))

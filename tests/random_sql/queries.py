@@ -6,6 +6,7 @@
 import math
 import random
 import statistics
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from fractions import Fraction
@@ -20,7 +21,8 @@ from tests.random_sql.steps import Wrong
 
 DIALECTS = ("current", "2020")
 OF_TAGS = ("count", "sum", "avg", "min_value", "max_value", "extreme", "stddev")
-FUNCTIONS = (*OF_TAGS, "first_value", "last_value", "max_by", "min_by")
+FUNCTIONS = (*OF_TAGS, "first_value", "last_value", "max_by", "min_by", "mode")
+OF_STRINGS = ("count", "first_value", "last_value", "mode")
 ORDERS = ("", "TIME DESC", "DEVICE DESC", "DEVICE, TIME DESC", "TIME, DEVICE DESC", "TIME DESC, DEVICE")
 
 Rows = list[list[Any]]
@@ -61,6 +63,8 @@ class Query:
     fill: str = ""
     order: str = ""
     limit: tuple[int, int] | None = None
+    source: str = ""
+    """A pattern for FROM that matches just these devices. Without it, they are listed."""
 
     def __str__(self) -> str:
         return f"{self.text()}  -- {self.dialect}"
@@ -68,7 +72,7 @@ class Query:
     def text(self, where: str = "{}") -> str:
         """The statement. `where` is a form around its condition."""
         items = [f"{each}({'time, ' * each.endswith('_by')}{term})" if each else str(term) for each, term in self.items]
-        words = [f"SELECT {', '.join(items)} FROM {', '.join(self.devices)}"]
+        words = [f"SELECT {', '.join(items)} FROM {self.source or ', '.join(self.devices)}"]
         if self.where:
             words.append(f"WHERE {where.format(self.where)}")
         if self.parts == "TAGS":
@@ -158,12 +162,14 @@ class Consistent:
             raise Wrong(f"the times of all rows, and where it is true, false and null, are {str(parts)[:3000]}")
 
 
-def drawn(draw: random.Random, database: Database, times: list[int], windows: Windows) -> Query | Consistent:
-    """A query of some devices whose measurements have the same types."""
+def drawn(
+    draw: random.Random, database: Database, times: list[int], windows: Windows, source: str = ""
+) -> Query | Consistent:
+    """A query of some devices whose measurements have the same types. A `source` matches all devices, which do."""
     of_device: dict[str, dict[str, str]] = {}
     for series in database.series.values():
         of_device.setdefault(series.device, {})[series.measurement] = series.data_type
-    first = draw.choice(list(of_device))
+    first = min(of_device) if source else draw.choice(list(of_device))
     types = of_device[first]
     terms, parts = Terms(draw, types, times), draw.choice(("", "DEVICE", "DEVICE", "TAGS"))
     parts = "DEVICE" if parts == "TAGS" and not terms.numbers else parts
@@ -173,15 +179,20 @@ def drawn(draw: random.Random, database: Database, times: list[int], windows: Wi
         arguments = [terms.number() if terms.numbers else name(draw.choice(list(types))) for _ in range(3)]
     is_aggregated = parts == "TAGS" or (terms.numbers and draw.random() < 0.5)
     functions = (OF_TAGS if parts == "TAGS" else FUNCTIONS) if is_aggregated else ("",)
-    items = tuple(dict.fromkeys((draw.choice(functions), each) for each in arguments))
+    chosen = [(draw.choice(functions), each) for each in arguments]
+    if parts != "TAGS" and terms.strings and draw.random() < 0.5:
+        chosen[-1] = draw.choice(OF_STRINGS) if is_aggregated else "", terms.string()
+    items = tuple(dict.fromkeys(chosen))
     alike = [
         device
         for device, own in of_device.items()
         if device > first and all(own.get(each, types[each]) == types[each] for each in types)
         if parts == "DEVICE" or (parts == "TAGS" and arguments[0].names <= own.keys())
     ]
-    devices = (first, *sorted(alike)[:3])
+    devices = (first, *sorted(alike)[: None if source else 3])
     query = Query(draw.choice(DIALECTS), draw.randrange(NODES), devices, tuple(types.items()), items, parts)
+    if parts and draw.random() < 0.8:
+        query = replace(query, source=source)
     if is_aggregated and draw.random() < 0.7:
         query = replace(query, windows=windows)
     if query.windows or not is_aggregated:
@@ -199,7 +210,7 @@ def drawn(draw: random.Random, database: Database, times: list[int], windows: Wi
 
 def simpler(query: Query) -> Iterator[Query]:
     """The same query with one thing less."""
-    for less in ({"limit": None}, {"order": ""}, {"fill": ""}, {"devices": query.devices[:1]}):
+    for less in ({"limit": None}, {"order": ""}, {"fill": ""}, {"devices": query.devices[:1], "source": ""}):
         if replace(query, **less) != query:
             yield replace(query, **less)
     for at in range(len(query.items) if len(query.items) > 1 else 0):
@@ -214,7 +225,7 @@ def simpler(query: Query) -> Iterator[Query]:
 def _answer(query: Query, database: Database) -> Rows:
     parts: dict[str, list[list[Row] | None]] = {}
     """For each device or tag, and each item: the rows that count, or None if a series is missing."""
-    for device in query.devices:
+    for device in _devices_in_order(query, database):
         own = {each.measurement: each for each in database.series.values() if each.device == device}
         has = [term.names <= own.keys() for _, term in query.items]
         names = {each for (_, term), is_there in zip(query.items, has, strict=True) if is_there for each in term.names}
@@ -239,6 +250,14 @@ def _answer(query: Query, database: Database) -> Rows:
     return found[query.limit[1] :][: query.limit[0]] if query.limit else found
 
 
+def _devices_in_order(query: Query, database: Database) -> list[str]:
+    """In the 2020 dialect, the devices of a pattern come in the order in which the selected paths meet them."""
+    if not query.source or query.dialect != "2020":
+        return list(query.devices)
+    names = [name for _, term in query.items for name in term.names_in_order]
+    return list(dict.fromkeys(each for name in names for each in query.devices if f"{each}.{name}" in database.series))
+
+
 def _rows_of(query: Query, label: str, inputs: list[list[Row] | None]) -> Rows:
     items, windows = list(zip(query.items, inputs, strict=True)), query.windows
     if not query.items[0][0]:
@@ -261,7 +280,7 @@ def _rows_of(query: Query, label: str, inputs: list[list[Row] | None]) -> Rows:
 
 def _cell(term: Term, row: Row, query: Query) -> Any:
     value = term.value(row, query.dialect)
-    return value if value is None or term.op == "name" else float(value)
+    return value if value is None or isinstance(value, str) or term.op == "name" else float(value)
 
 
 def _aggregate(function: str, term: Term, rows: list[Row] | None, first: int, last: int, query: Query) -> Any:
@@ -272,6 +291,11 @@ def _aggregate(function: str, term: Term, rows: list[Row] | None, first: int, la
     values = [value for _, value in points]
     if function == "count" or not values:
         return len(values) if function == "count" else 0.0 if (function, query.dialect) == ("sum", "2020") else None
+    if function == "mode":
+        counts = Counter(map(rank, values))
+        return max(values, key=lambda value: counts[rank(value)])
+    if function in ("first_value", "last_value"):
+        return values[0 if function == "first_value" else -1]
     numbers = [point for point in points if not math.isnan(point[1])]
     ranked = numbers if numbers and query.dialect == "current" else points
     least, greatest = (choose(ranked, key=lambda point: rank(point[1])) for choose in (min, max))
@@ -279,7 +303,7 @@ def _aggregate(function: str, term: Term, rows: list[Row] | None, first: int, la
         return statistics.stdev(values) if all(map(math.isfinite, values)) else math.nan
     total = sum(map(float, values))
     return {
-        "sum": total, "avg": total / len(values), "first_value": values[0], "last_value": values[-1],
+        "sum": total, "avg": total / len(values),
         "min_value": least[1], "max_value": greatest[1], "min_by": least[0], "max_by": greatest[0],
         "extreme": least[1] if abs(least[1]) > abs(greatest[1]) else greatest[1], "stddev": None,
     }[function]  # fmt: skip
