@@ -35,9 +35,7 @@ def dependants_of(state: MetaState, patterns: Sequence[str]) -> Dependants:
     queries = state.continuous_queries
     pipes = state.pipes
     readers = tuple(query for query in queries.queries if overlap(query.reads, patterns))
-    followers = tuple(
-        query for query in queries.queries if any(source in readers for source in (query, *queries.upstream_of(query)))
-    )
+    followers = _with_further_tiers(readers, queries.queries)
     changed = [*patterns, *(pattern for query in followers for pattern in query.writes)]
     return Dependants(
         readers=readers,
@@ -47,6 +45,19 @@ def dependants_of(state: MetaState, patterns: Sequence[str]) -> Dependants:
         following_pipes=_senders_of(pipes, changed),
         receivers=tuple(pipe for pipe in pipes.incoming if overlap(patterns, [pipe.target.path + BELOW])),
     )
+
+
+def _with_further_tiers(
+    readers: Sequence[ContinuousQuery], queries: Sequence[ContinuousQuery]
+) -> tuple[ContinuousQuery, ...]:
+    names = {query.name for query in readers}
+    unvisited = list(readers)
+    while unvisited:
+        feeder = unvisited.pop()
+        tier = [query for query in queries if query.name not in names and feeder.feeds(query)]
+        names.update(query.name for query in tier)
+        unvisited += tier
+    return tuple(query for query in queries if query.name in names)
 
 
 def _senders_of(pipes: Pipes, patterns: Sequence[str]) -> tuple[Pipe, ...]:
