@@ -112,7 +112,7 @@ def test_values_that_got_a_series_are_no_refused_writes(root, collector):
 
 
 def test_a_restore_at_a_node_of_0_4_0_makes_the_subscriber_wait(root, collector, monkeypatch):
-    def refuse(*_):
+    def refuse(*_, **__):
         raise StatusError(f"the database root.p {BEING_RESTORED}", StatusCode.METADATA_ERROR)
 
     monkeypatch.setattr(Session, "insert_columns", refuse)

@@ -146,7 +146,7 @@ def test_it_waits_for_a_login_and_a_privilege(root, mosquitto, subscribe, events
 
 
 def test_a_full_disk_holds_few_messages_and_acknowledges_none(root, mosquitto, subscribe, events, monkeypatch):
-    def refuse(*_):
+    def refuse(*_, **__):
         raise DiskNearlyFull("the disk is full")
 
     with monkeypatch.context() as full:
@@ -166,10 +166,10 @@ def test_a_request_that_is_refused_as_a_whole_costs_only_the_row_that_causes_it(
 ):
     insert = Session.insert_columns
 
-    def refuse_one(session, sent):
+    def refuse_one(session, sent, **options):
         if "root.p.odd" in sent.devices:
             raise StatusError("the request is refused", 400)
-        insert(session, sent)
+        insert(session, sent, **options)
 
     monkeypatch.setattr(Session, "insert_columns", refuse_one)
     with subscribe():
