@@ -213,7 +213,7 @@ def _shapes_of(forms: Sequence[bytes], form_of: Offsets, bounds: Offsets) -> Sha
         has_value = np.array([form[-1] != _NO_VALUE for form in forms])
         fields = [_FIELDS.get(form) or _field_of(form) for form in compress(forms, has_value)]
         form_of = np.where(has_value, has_value.cumsum() - 1, SKIPPED)[form_of]
-    return Shapes(fields, form_of, bounds).with_last_of_each([each.name for each in fields])
+    return Shapes(fields, form_of, bounds).with_last_of_each(each.name for each in fields)
 
 
 def _field_of(form: bytes) -> Field:

@@ -81,6 +81,8 @@ class Shapes(Generic[F_co]):
 
     def repeated(self, names: Iterable[str]) -> Positions:
         """The positions in `numbers` after which their shape has the same name again. `names` are those of `fields`."""
+        if self.lengths.max(initial=0) < 2:
+            return self.numbers[:0]
         places: dict[str, int] = {}
         name_of = [places.setdefault(name, len(places)) for name in names]
         if len(places) == len(name_of) and len(set(self.numbers[: len(places) + 1].tolist())) == len(self.numbers):

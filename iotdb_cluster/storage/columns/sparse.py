@@ -4,6 +4,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from operator import lt
 
 import numpy as np
 from numpy.typing import NDArray
@@ -169,9 +170,15 @@ def cells_of(columns: Mapping[tuple[str, DataType], Column], count: int) -> Iter
 
 
 def _joined(parts: Sequence[Cells]) -> Cells:
-    names = sorted({part.names[at] for part in parts for at in part.used})
-    places = {name: at for at, name in enumerate(names)}
+    names = parts[0].names
+    if all(part.names is names for part in parts) and all(map(lt, names, names[1:])):
+        # The pieces of one block keep its numbers. Otherwise each piece of a flush would sort thousands of names.
+        columns = [part.columns for part in parts]
+    else:
+        names = sorted({part.names[at] for part in parts for at in part.used})
+        places = {name: at for at, name in enumerate(names)}
+        columns = [part.columns_in(places) for part in parts]
     rows, values = np.concatenate([part.rows for part in parts]), np.concatenate([part.values for part in parts])
-    cells = Cells(names, rows, np.concatenate([part.columns_in(places) for part in parts]), values)
+    cells = Cells(names, rows, np.concatenate(columns), values)
     latest = selection_of_latest(cells.rows * len(names) + cells.columns)
     return cells if latest is None else cells.where(latest)
