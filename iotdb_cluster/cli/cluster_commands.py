@@ -2,6 +2,7 @@
 
 import json
 import secrets
+import sys
 from typing import Annotated
 
 import typer
@@ -9,7 +10,8 @@ from rich.console import Console
 
 from iotdb_cluster.cli.local.wanted_states import already_removed
 from iotdb_cluster.cli.options import IfNeededOption, MetaOption, TimeoutOption, say
-from iotdb_cluster.cli.status_tables import show_status
+from iotdb_cluster.cli.status_overview import show_overview
+from iotdb_cluster.cli.status_tables import show_details, show_status
 from iotdb_cluster.cli.target import address_of, meta_node, warn_without_quorum
 from iotdb_cluster.client.admin.calls import MetaClient
 from iotdb_cluster.client.admin.health.problem import Severity
@@ -28,8 +30,11 @@ def status(
     as_json: Annotated[bool, typer.Option("--json", help="Print JSON instead of tables.")] = False,
     check: Annotated[bool, typer.Option("--check", help="Exit with status 1 if there is a fault.")] = False,
     strict: Annotated[bool, typer.Option("--strict", help="Like --check, but also for a warning.")] = False,
+    verbose: Annotated[bool, typer.Option("--verbose", help="Also show identifiers, groups and databases.")] = False,
 ) -> None:
-    """Show nodes, groups, leaders, replication and problems.
+    """Show problems and their remedies, nodes and free space.
+
+    Without a terminal, it prints the details of --verbose first and the problems last, for scripts.
 
     Without --check and --strict, the exit status is 0 only if a majority responds and every group has a leader.
 
@@ -39,16 +44,28 @@ def status(
     """
     asked = meta_node(meta)
     cluster = examine_cluster(asked)
+    console = Console()
     if as_json:
         print(json.dumps(cluster.as_json(), indent=2))
+    elif verbose:
+        show_overview(cluster, console)
+        console.print()
+        show_details(cluster, console, asked)
+    elif _is_terminal():
+        show_overview(cluster, console)
     else:
-        show_status(cluster, Console(), asked)
+        show_status(cluster, console, asked)
     if check or strict:
         has_failed = any(strict or problem.severity is Severity.FAULT for problem in cluster.problems)
     else:
         has_failed = not cluster.can_write
     if has_failed:
         raise typer.Exit(1)
+
+
+def _is_terminal() -> bool:
+    """rich would also take a pipe for a terminal if FORCE_COLOR is set."""
+    return sys.stdout.isatty()
 
 
 def remove(

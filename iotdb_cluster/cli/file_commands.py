@@ -45,7 +45,7 @@ def export(
     guard: Annotated[bool, typer.Option(help="Write =1+1 as '=1+1 in CSV, so that spreadsheets keep it.")] = True,
     time_zone: ZoneOption = None,
     dialect: DialectOption = None,
-    todays_sql: Annotated[bool, typer.Option("--todays-sql", help="The same as --dialect current.")] = False,
+    todays_sql: Annotated[bool, typer.Option("--todays-sql", hidden=True)] = False,
     no_replace: Annotated[bool, typer.Option("--no-replace", help="Fail if the file exists.")] = False,
 ) -> None:
     """Write series into a CSV, JSON or Parquet file.

@@ -1,4 +1,4 @@
-"""Shows the state of a cluster as tables for a terminal."""
+"""Shows the state of a cluster with the details of Raft. Scripts read these lines, so their words and order stay."""
 
 from datetime import datetime, timedelta
 
@@ -21,22 +21,32 @@ COLOURS = {Severity.FAULT: "red", Severity.WARNING: "yellow"}
 
 
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
-    """A summary, tables of nodes, groups, databases and moves, and the problems: last, where a terminal shows them."""
+    """The details, and then the problems."""
+    show_details(status, console, asked)
+    show_problems(status, console)
+    if not status.problems:
+        console.print("[green]no problems[/]")
+
+
+def show_details(status: ClusterStatus, console: Console, asked: Address) -> None:
+    """A summary, and tables of nodes, groups, databases and moves."""
     if status.table_version is None:
         console.print(f"cluster [bold]{escape(status.cluster_name)}[/] is unavailable, as {address_text(asked)} says")
-    else:
-        _show_summary(status, console, asked)
-        console.print(_nodes(status))
-        console.print(_groups(status))
-        if status.databases:
-            console.print(_databases(status))
-        if status.moves:
-            console.print(_moves(status))
+        return
+    _show_summary(status, console, asked)
+    show_notices(status, console)
+    console.print(_nodes(status))
+    console.print(_groups(status))
+    if status.databases:
+        console.print(_databases(status))
+    if status.moves:
+        console.print(moves_table(status))
+
+
+def show_problems(status: ClusterStatus, console: Console) -> None:
     for problem in status.problems:
         label = (f"{problem.severity} {problem.kind}: ", COLOURS[problem.severity])
         console.print(Text.assemble(label, problem.message), soft_wrap=True)
-    if not status.problems:
-        console.print("[green]no problems[/]")
 
 
 def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> None:
@@ -51,6 +61,10 @@ def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> No
     else:
         console.print(f"writes are possible: a majority agreed within {status.quorum_ms:g} ms")
     console.print(f"format {status.format}{': the upgrade is complete' if status.upgrade_complete else ''}")
+
+
+def show_notices(status: ClusterStatus, console: Console) -> None:
+    """What is no problem, but good to know."""
     if status.expiry_delay_s:
         delay = duration_text(status.expiry_delay_s)
         console.print(f"expiry is {delay} behind the clock, after a shutdown or a jump")
@@ -84,7 +98,7 @@ def _nodes(status: ClusterStatus) -> Table:
             identifier,
             address,
             *([escape(node.zone)] if has_zones else []),
-            _state(node),
+            node_state(node),
             escape(node.release or "-"),
             "-" if node.table_version is None else str(node.table_version),
             str(node.slots),
@@ -93,7 +107,7 @@ def _nodes(status: ClusterStatus) -> Table:
     return table
 
 
-def _state(node: NodeStatus) -> str:
+def node_state(node: NodeStatus) -> str:
     """Alive, or silent since when; and its part in the meta group if it is not a voter."""
     part = "" if node.state == "voter" else f", {node.state}"
     if node.alive:
@@ -114,7 +128,7 @@ def _groups(status: ClusterStatus) -> Table:
     return table
 
 
-def _moves(status: ClusterStatus) -> Table:
+def moves_table(status: ClusterStatus) -> Table:
     title = f"moves ({counted(status.slots_to_move, 'slot')} still to move)"
     table = titled_table(title, *number_columns("move", "from", "to", "slots"), Column("state", no_wrap=True), "copied")
     for move in status.moves:

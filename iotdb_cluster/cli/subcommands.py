@@ -66,7 +66,7 @@ _GROUPS = {
         "stop": Subcommand(Kind.LOCAL, "node_commands:stop", "Stop a node on this machine, and wait until it exits."),
         "restart": Subcommand(Kind.LOCAL, "node_commands:restart", "Restart a node once the other nodes are healthy."),
         "status": Subcommand(
-            Kind.CLIENT, "cluster_commands:status", "Show nodes, groups, leaders, replication and problems."
+            Kind.CLIENT, "cluster_commands:status", "Show problems and their remedies, nodes and free space."
         ),
         "gateway": Subcommand(Kind.PROGRAM, "node_commands:gateway", "Run an HTTP gateway for a running cluster."),
     },

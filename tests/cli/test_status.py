@@ -8,14 +8,14 @@ import pytest
 from rich.console import Console
 from typer.testing import CliRunner
 
-from iotdb_cluster.cli import main
+from iotdb_cluster.cli import cluster_commands, main
 from iotdb_cluster.cli.status_tables import show_status
 from iotdb_cluster.cli.target import address_of, addresses_of, meta_node
 from iotdb_cluster.client.admin import status as admin
 from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
 from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated, Unreachable
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report
+from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, Sample
 from tests.client.reports import NODES, at, blind, group, healthy, report
 
 LONG_NAMES = tuple(dataclasses.replace(node, identifier=NodeId(2_000_000_000 + node.identifier)) for node in NODES)
@@ -321,3 +321,41 @@ def test_check_waits_for_the_end_of_an_election(answers, monkeypatch):
     monkeypatch.setattr(admin, "ask_quorum", lambda address: 2.5 if admin.time.monotonic() >= 2 else None)
     done = run_status("--check", "--strict")
     assert (0, True) == (done.exit_code, "writes are possible" in done.stdout)
+
+
+@pytest.fixture
+def terminal(monkeypatch):
+    monkeypatch.setattr(cluster_commands, "_is_terminal", lambda: True)
+
+
+def test_a_terminal_gets_the_verdict_first_and_no_details_of_raft(answers, terminal):
+    ages = (Sample("backup_age_seconds", {}, 3 * 3_600),)
+    for each in map(healthy, (1, 2, 3)):
+        answers[each.node.meta_port] = dataclasses.replace(each, disk_free_bytes=12_300_000_000, samples=ages)
+    text = run_status().output
+    assert text.startswith("no problems: 3 of 3 nodes alive, and writes are possible\n")
+    assert 3 == text.count("12.3 GB")
+    assert "last backup: 3 h ago" in text
+    assert [] == [word for word in ("term", "identifier", "table version") if word in text]
+    assert "term" in run_status("--verbose").output
+
+
+def test_a_terminal_gets_the_remedy_and_the_identifier_of_a_dead_node(answers, terminal):
+    answers.update({each.node.meta_port: each for each in map(healthy, (1, 2))})
+    verdict, problem, *rest = run_status().output.splitlines()
+    assert "1 fault: 2 of 3 nodes alive. Mend this before you stop a node." == verdict
+    assert problem.startswith("fault node_silent: 127.0.0.1:9003")
+    assert any(line.split()[:2] == ["127.0.0.1:9003", "3"] for line in rest)
+    assert "no backup yet: make one with 'iotdb-cluster backup DIRECTORY'" in rest
+
+
+def test_a_script_gets_the_details_first_and_the_verdict_last(answers):
+    answers.update({each.node.meta_port: each for each in map(healthy, (1, 2, 3))})
+    first, *_, last = run_status().output.splitlines()
+    assert first.startswith("cluster weather: 3 of 3 nodes alive")
+    assert "no problems" == last
+
+
+def test_the_option_for_a_client_port_leads_to_that_for_a_meta_port():
+    result = run_status("--node", "127.0.0.1:55560")
+    assert (2, True) == (result.exit_code, "Pass --meta" in result.output)

@@ -32,7 +32,7 @@ def sql(
     time_zone: ZoneOption = None,
     timeout: Annotated[float, typer.Option(help="Seconds that a call for rows may take.")] = 60,
     dialect: DialectOption = None,
-    todays_sql: Annotated[bool, typer.Option("--todays-sql", help="The same as --dialect current.")] = False,
+    todays_sql: Annotated[bool, typer.Option("--todays-sql", hidden=True)] = False,
 ) -> None:
     """Run SQL from a prompt, from -e, or from standard input.
 

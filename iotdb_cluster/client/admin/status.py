@@ -53,6 +53,7 @@ class NodeStatus:
     """The part of all data of which it has a replica."""
     zone: str = ""
     """Its setting `zone`, or else its address."""
+    disk_free_bytes: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +134,8 @@ class ClusterStatus:
     """The same in words, with the zones."""
     expiry_delay_s: int = 0
     """How far expiry is behind the clock, after a jump or a time without power."""
+    backup_age_s: float | None = None
+    """The time since the last backup. None before the first one."""
 
     @property
     def can_write(self) -> bool:
@@ -305,7 +308,14 @@ def status_of(survey: Survey) -> ClusterStatus:
         survives_zone_loss=survives_zone_loss(survey),
         zone_verdict=verdict(survey),
         expiry_delay_s=max(0, survey.newest.clock.ahead_ms) // 1_000,
+        backup_age_s=_backup_age_s(reports),
     )
+
+
+def _backup_age_s(reports: Sequence[Report]) -> float | None:
+    """A node that lags may know only an earlier backup."""
+    ages_s = [sample.value for report in reports for sample in report.samples if sample.name == "backup_age_seconds"]
+    return max(0, min(ages_s)) if ages_s else None
 
 
 def _move_status(move: MoveReport, reports: Sequence[Report]) -> MoveStatus:
@@ -348,6 +358,7 @@ def _node_status(node: Node, survey: Survey) -> NodeStatus:
         data_bytes=newest.bytes_on(node.identifier),
         share=round(newest.share_of(node.identifier), 3),
         zone=zones_in(survey)[node.identifier],
+        disk_free_bytes=None if report is None else report.disk_free_bytes,
     )
 
 

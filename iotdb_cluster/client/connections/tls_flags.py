@@ -10,7 +10,7 @@ import typer
 from iotdb_cluster.client.connections.cluster_secrets import tls_flags
 
 _OPTIONS = {
-    "tls": typer.Option(metavar="off|allow|require", show_default="require with a file", help="TLS to the nodes."),
+    "tls": typer.Option(metavar="off|allow|require", help="TLS to the nodes. One of the three files implies require."),
     "ca_file": typer.Option(metavar="FILE", help="The authority that the nodes' certificates must come from."),
     "cert_file": typer.Option(metavar="FILE", help="A client certificate, for ports that require one."),
     "key_file": typer.Option(metavar="FILE", help="Its private key."),
