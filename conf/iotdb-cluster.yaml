@@ -119,7 +119,7 @@ replica_num: 1
 # Close a session after this time without a request.
 #session_idle_ms: 3600000
 
-# Time zone of a session that names none.
+# Time zone of a Thrift session that names none. If you set it, it applies to REST, too.
 #time_zone: "+08:00"
 
 # The main account, which may do everything.

@@ -147,7 +147,7 @@ def start(conf: Path, options: StartOptions, *, show_address: bool, seed_nodes: 
         if show_address:
             threading.Thread(target=_show_when_serving, args=(configuration.settings, address), daemon=True).start()
 
-    gateway = GatewaySupervisor(configuration.settings, on_address)
+    gateway = GatewaySupervisor(configuration.settings, on_address, configuration.chosen_zone)
     if not configuration.settings.http_port:
         on_address("")
     pid_file = Path(configuration.settings.data_dir, PID_FILE)

@@ -297,7 +297,9 @@ class Settings:
     )
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
     session_idle_ms: int = CLIENTS.setting(3_600_000, "Close a session after this time without a request.", TIME_MS)
-    time_zone: str = CLIENTS.setting("+08:00", "Time zone of a session that names none.", _time_zone)
+    time_zone: str = CLIENTS.setting(
+        "+08:00", "Time zone of a Thrift session that names none. If you set it, it applies to REST, too.", _time_zone
+    )
     username: str = CLIENTS.setting("root", "The main account, which may do everything.", _not_empty)
     password: str = CLIENTS.setting(
         "root",

@@ -373,6 +373,10 @@ class Report:
     overload_refusals: int = 0
     """The requests that this node has refused in its present overload. 0 after ten minutes without one."""
     clock: ClockReport = ClockReport()
+    time_zone_version: str = ""
+    """The release of the IANA database that the node follows."""
+    time_zone_digests: dict[str, str] = field(default_factory=dict)
+    """For the named time zones that the node has used, a digest of their rules."""
 
     @property
     def meta(self) -> GroupReport | None:

@@ -23,6 +23,7 @@ from iotdb_cluster.system.text_log import text_renderers
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
 from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
 from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.time_zones import normalised
 
 DEFAULT_NODE = "127.0.0.1:55560"
 
@@ -47,6 +48,10 @@ def gateway(
     ] = 0,
     pg_address: Annotated[
         str | None, typer.Option(metavar="HOST:PG_PORT", help="The PostgreSQL port of a node, for standard SQL.")
+    ] = None,
+    time_zone: Annotated[
+        str | None,
+        typer.Option(metavar="ZONE", show_default="this machine's", help="For REST requests without a Time-Zone."),
     ] = None,
     tls_cert: Annotated[Path | None, typer.Option(metavar="FILE", help="PEM certificate chain, for HTTPS.")] = None,
     tls_key: Annotated[Path | None, typer.Option(metavar="FILE", help="Its private key.")] = None,
@@ -90,6 +95,7 @@ def gateway(
             probe_port=probe_port,
             tls=tls,
             pg_address=parse_address(pg_address) if pg_address else None,
+            time_zone=normalised(time_zone) if time_zone else None,
             body_max_bytes=body_max_mb * MIB,
             bodies_max_bytes=read_memory().share_mb(16, least_mb=2 * body_max_mb, most_mb=BODIES_MAX_BYTES // MIB)
             * MIB,

@@ -188,7 +188,7 @@ class Gateway:
 
     def __init__(self, settings: GatewaySettings) -> None:
         self.settings = settings
-        self.sessions = Sessions(settings.nodes, settings.sessions_max_count, settings.key)
+        self.sessions = Sessions(settings.nodes, settings.sessions_max_count, settings.key, settings.time_zone)
         self._own_names = {name.lower() for name in (settings.host, *(host for host, _ in settings.nodes))}
         self._logins = LoginQueue(self.sessions.was_accepted)
         self.registry = CollectorRegistry()

@@ -28,7 +28,7 @@ class Account(NamedTuple):
     user: str
     password: str
     time_zone: str | None = None
-    """For times without an offset; None for that of the gateway's machine."""
+    """For times without an offset; None for the default of the gateway."""
     todays_sql: bool = False
 
 
@@ -95,11 +95,18 @@ class Sessions:
     """The pool. Any thread may use it. Its length is the number of idle sessions."""
 
     def __init__(
-        self, nodes: Sequence[Address], max_count: int, key: str = "", *, now_s: Callable[[], float] = time.monotonic
+        self,
+        nodes: Sequence[Address],
+        max_count: int,
+        key: str = "",
+        time_zone: str | None = None,
+        *,
+        now_s: Callable[[], float] = time.monotonic,
     ) -> None:
         self._nodes = nodes
         self._max_count = max_count
         self._key = key
+        self._time_zone = time_zone
         self._now_s = now_s
         self._guard = threading.Lock()
         self._idle: dict[tuple[Account, int], list[PooledSession]] = {}
@@ -178,6 +185,7 @@ class Sessions:
             if sessions := self._idle.get((account, timeout_ms)):
                 return sessions.pop()
         user, password, time_zone, todays_sql = account
+        time_zone = time_zone or self._time_zone
         dialect = "current" if todays_sql else "2020"
         new = PooledSession(self._nodes, user, password, timeout_ms=timeout_ms, time_zone=time_zone, dialect=dialect)
         new.created_at_s = new.logged_in_at_s = now_s

@@ -24,6 +24,8 @@ class GatewaySettings:
     tls: Tls | None = None
     pg_address: Address | None = None
     """The PostgreSQL port of a node, which runs standard SQL for the gateway."""
+    time_zone: str | None = None
+    """For statements in IoTDB's SQL whose request names no zone. None for that of this machine."""
 
     body_max_bytes: int = 32 * MIB
     """Largest body, also after decompression."""

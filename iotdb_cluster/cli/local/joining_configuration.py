@@ -77,7 +77,8 @@ def write_joining_configurations(
         lines += _change_existing(existing, changed_file, authority)
         lines.append(f"changed {', '.join(changes)} in {existing.source}")
     for home, values in nodes.items():
-        lines += write_directory(home, values, authority, systemd=systemd)
+        has_default_zone = existing.chosen_zone is None
+        lines += write_directory(home, values, authority, systemd=systemd, has_default_zone=has_default_zone)
         if existing.settings.has_tls:
             # While an authority is being replaced, this file holds both.
             write_file(home / "conf" / "tls" / "ca.pem", Path(existing.settings.tls_ca).read_bytes(), 0o644)

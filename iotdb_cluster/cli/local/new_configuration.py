@@ -104,10 +104,16 @@ def check_unused(homes: Iterable[Path]) -> None:
 
 
 def write_directory(
-    home: Path, values: Mapping[str, Any], authority: "Authority | None", *, systemd: bool
+    home: Path,
+    values: Mapping[str, Any],
+    authority: "Authority | None",
+    *,
+    systemd: bool,
+    has_default_zone: bool = True,
 ) -> list[str]:
     """Write the files of one machine. Returns what to tell the user."""
-    lines = [write_file(home / "conf" / YAML_NAME, as_yaml(values).encode(), 0o600)]
+    text = as_yaml(values, has_default_zone=has_default_zone)
+    lines = [write_file(home / "conf" / YAML_NAME, text.encode(), 0o600)]
     if authority:
         lines.append(authority.issue(home / "conf" / "tls", hosts=[Settings(**values).local_ip]))
     if systemd:

@@ -40,6 +40,14 @@ def machine(http: Http, database: str) -> str:
     return f"root.{database}.m1"
 
 
+def test_a_default_zone_applies_to_requests_without_the_header(node, session, database):
+    insert = f"INSERT INTO root.{database}.d(time, s) VALUES (1970-01-02T08:00:00, 1)"
+    with gateway([node.client_address], time_zone="+08:00") as http:
+        for headers in (ROOT, ROOT | {"Time-Zone": "UTC"}):
+            assert 200 == http.post("/rest/v2/nonQuery", {"sql": insert}, headers=headers).status
+    assert [24, 32] == [row[0] // 3_600_000 for row in session.query(f"SELECT s FROM root.{database}.d")]
+
+
 def test_a_tablet_may_keep_its_types_after_a_widening(http: Http, database: str, machine: str) -> None:
     statement = f"ALTER TIMESERIES {machine}.n SET DATA TYPE DOUBLE"
     assert SUCCESS == http.post("/rest/v2/nonQuery", {"sql": statement}).json

@@ -102,6 +102,16 @@ def test_a_problem_of_a_node_names_cause_value_and_remedy(third, kind, words):
     assert_only(problems(healthy(1), healthy(2), third), kind, THIRD, *words)
 
 
+def test_older_rules_are_a_problem_only_for_a_time_zone_that_both_nodes_use():
+    def with_third(digests):
+        newer = healthy(1, time_zone_version="2026b", time_zone_digests={"America/Vancouver": "new", "Etc/GMT": "same"})
+        return problems(newer, healthy(2), healthy(3, time_zone_version="2025b", time_zone_digests=digests))
+
+    assert not with_third({"Etc/GMT": "same", "Africa/Casablanca": "old"})
+    words = "2025b", "2026b", "America/Vancouver", "tzdata"
+    assert_only(with_third({"America/Vancouver": "old"}), "time_zone_rules_differ", THIRD, *words)
+
+
 def test_enough_disk_and_enough_days_are_no_problem():
     third = healthy(3, disk_free_bytes=200, disk_reserve_bytes=100, samples=certificate(30))
     assert () == problems(healthy(1), healthy(2), third)

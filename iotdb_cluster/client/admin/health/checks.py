@@ -29,6 +29,7 @@ from iotdb_cluster.client.admin.health import (
     query_checks,
     rollback_checks,
     space_checks,
+    time_zone_checks,
     zone_checks,
 )
 from iotdb_cluster.client.admin.health.problem import Finding, Problem, Severity
@@ -71,6 +72,7 @@ CHECKS = (
     Check("purge_stuck", Severity.FAULT, group_checks.purge_stuck),
     Check("clock_jumped", Severity.WARNING, clock_checks.jumped),
     Check("clock_behind", Severity.WARNING, clock_checks.behind),
+    Check("time_zone_rules_differ", Severity.WARNING, time_zone_checks.rules_outdated),
     Check("leftover_kept", Severity.WARNING, group_checks.leftover_kept),
     Check("node_cloned", Severity.WARNING, address_checks.cloned),
     Check("name_lookup_failing", Severity.WARNING, address_checks.lookup_failing),

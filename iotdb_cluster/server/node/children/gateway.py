@@ -19,10 +19,11 @@ LOG_FILE = "log/gateway.log"
 
 
 class GatewaySupervisor(Supervisor):
-    def __init__(self, settings: Settings, on_address: Callable[[str], None]) -> None:
-        """`on_address` is called with the address once the first gateway listens."""
+    def __init__(self, settings: Settings, on_address: Callable[[str], None], time_zone: str | None = None) -> None:
+        """`on_address` is called with the address once the first gateway listens. `time_zone` is its default zone."""
         super().__init__("gateway", settings, LOG_FILE)
         self._on_address: Callable[[str], None] | None = on_address
+        self._time_zone = time_zone
         self.has_pg_port = False
         """True if the node has bound `pg_port`. The gateway must not send passwords to another program there."""
 
@@ -30,6 +31,8 @@ class GatewaySupervisor(Supervisor):
         if not self._settings.http_port:
             return None
         arguments = command(self._settings, has_pg_port=self.has_pg_port)
+        if self._time_zone is not None:
+            arguments.append(f"--time-zone={self._time_zone}")
         # Like any client, the gateway takes from the environment the certificates that its flags do not name.
         return Launch(arguments, redirect_variables(self._settings), inherited_names=TLS_VARIABLES)
 

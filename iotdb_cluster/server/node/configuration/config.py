@@ -15,6 +15,7 @@ from typing import Any
 
 from iotdb_cluster.errors import Fault, StartRefused
 from iotdb_cluster.protocol.network.local_node import has_run_here, known_members
+from iotdb_cluster.server.node.configuration.chosen_zone import is_default_in, notices_about_default
 from iotdb_cluster.server.node.configuration.config_formats import settings_in
 from iotdb_cluster.server.node.configuration.paths import RelativePaths, as_named, holds_node
 from iotdb_cluster.server.node.configuration.variables import (
@@ -59,6 +60,8 @@ class Configuration:
     """The settings that the file or a variable names, as they are given."""
     from_variables: tuple[str, ...] = ()
     """The names of the settings that come from a variable."""
+    chosen_zone: str | None = None
+    """The `time_zone`, if a user has chosen it."""
 
     @property
     def source(self) -> str:
@@ -100,7 +103,11 @@ def load(place: Path, *, to_start: bool = True, environment: Mapping[str, str] =
         raise StartRefused(f"{file or ENVIRONMENT}: {error}") from error
     notices += _placeholder_notices(settings, chosen)
     notices += _client_password_notices(settings, environment)
-    return Configuration(settings, file, (*notices, *warnings_about(settings)), chosen, tuple(variables))
+    chosen_zone = settings.time_zone if "time_zone" in chosen else None
+    if chosen_zone and file is not None and "time_zone" not in variables and is_default_in(file, chosen_zone):
+        notices += notices_about_default(settings)
+        chosen_zone = None
+    return Configuration(settings, file, (*notices, *warnings_about(settings)), chosen, tuple(variables), chosen_zone)
 
 
 def load_file(place: Path) -> Configuration:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from iotdb_cluster.errors import CommandRefused, StartRefused
+from iotdb_cluster.server.node.configuration.chosen_zone import init_mark
 from iotdb_cluster.server.node.configuration.config_formats import is_properties, settings_in
 from iotdb_cluster.settings import Section, Settings
 
@@ -19,7 +20,7 @@ SHIPPED = {"seed_nodes": "127.0.0.1:9003:40010", "replica_num": 1}
 """The file in `conf/` describes a single node, so that a clone serves as it is."""
 
 
-def as_yaml(chosen: Mapping[str, object] | None = None) -> str:
+def as_yaml(chosen: Mapping[str, object] | None = None, *, has_default_zone: bool = False) -> str:
     """A file with the `chosen` settings first, and the others commented out. Without any, the shipped file."""
     if chosen is None:
         lines = ["# A single node on this machine. `make fix` generates this file from settings.py."]
@@ -30,6 +31,8 @@ def as_yaml(chosen: Mapping[str, object] | None = None) -> str:
     for item in fields(Settings):
         if item.name in chosen:
             lines += _entry(item, chosen[item.name])
+            if item.name == "time_zone" and has_default_zone:
+                lines.insert(-1, init_mark(str(chosen[item.name])))
     if chosen:
         lines.append("\n\n# ==== All other settings, with their defaults. Remove the '#' in front of one to change it.")
     for section in Section:

@@ -37,6 +37,7 @@ from iotdb_cluster.types.buckets import BUCKETS
 from iotdb_cluster.types.disk import summed_by_wait
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
+from iotdb_cluster.types.recorded_zones import digests_in_use
 from iotdb_cluster.types.report import (
     ClockReport,
     DatabaseReport,
@@ -49,6 +50,7 @@ from iotdb_cluster.types.report import (
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.wording import counted
 from iotdb_cluster.version import VERSION
+from iotdb_cluster.zone_rules import rules_version
 
 _UNEVEN = 0.7
 """Nodes are uneven if one holds less than this part of what another one holds."""
@@ -110,6 +112,8 @@ def _process_report(context: Context, introductions: Introductions) -> Report:
         cluster_id=None,
         table_version=None,
         zone=settings.zone,
+        time_zone_version=rules_version(),
+        time_zone_digests=digests_in_use(),
         election_timeout_ms=settings.election_timeout_max_ms,
         avoids_leading=settings.avoid_leading,
         disk_free_bytes=disk.free_bytes(),

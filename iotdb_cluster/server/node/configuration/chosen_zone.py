@@ -1,0 +1,48 @@
+"""Tells a `time_zone` that a user has chosen from one that a program has written into the file.
+
+REST follows only the first kind. Until 0.6.0 it used the zone of its machine whatever the file said, so following a
+default would shift the timestamps of running collectors.
+"""
+
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+
+from iotdb_cluster.settings import Settings
+from iotdb_cluster.types.time_zones import normalised, zone_of
+
+_INIT_MARK = "# init found {} on its machine. REST follows this setting once you change it, or delete this line."
+
+_OLD_COMMENT = "# Time zone of a session that names none."
+"""Until 0.6.0, it stood above the setting in the shipped file and in the files of `init`."""
+_OTHER_SETTINGS = "# ==== All other settings"
+"""In a file of `init`, it follows the settings that `init` has written."""
+
+
+def init_mark(zone: str) -> str:
+    """The comment above a `time_zone` that `init` has chosen."""
+    return _INIT_MARK.format(zone)
+
+
+def is_default_in(file: Path, zone: str) -> bool:
+    """True if a program may have written this `time_zone`. In an old file of `init`, a later change leaves no trace."""
+    text = file.read_bytes().decode(errors="replace")
+    setting = re.search(rf"(?m)^{re.escape(_OLD_COMMENT)}\r?\ntime_zone *:", text)
+    if setting is None:
+        return init_mark(zone) in text
+    if _OTHER_SETTINGS in text:
+        return setting.start() < text.index(_OTHER_SETTINGS)
+    return zone == Settings().time_zone
+
+
+def notices_about_default(settings: Settings) -> list[str]:
+    """For a default that users may take for their choice: one of `init`, on a machine in another zone."""
+    now = datetime.now(UTC)
+    has_same_clock = now.astimezone().utcoffset() == now.astimezone(zone_of(normalised(settings.time_zone))).utcoffset()
+    if has_same_clock or not settings.http_port or settings.time_zone == Settings().time_zone:
+        return []
+    text = (
+        "REST reads times without an offset in the zone of this machine, because init may have written "
+        f"time_zone {settings.time_zone}. To use that zone for REST, too, delete the comment above it"
+    )
+    return [text]
