@@ -43,6 +43,10 @@ def points_below(session, database):
     return points
 
 
+def hourly_counts(points):
+    return Counter((series, time - time % HOUR_MS) for series, time in points)
+
+
 @contextmanager
 def quick_queries():
     """Nodes in this process look for changes more often than once a second."""
@@ -69,7 +73,7 @@ class Followers:
         """Both must have all points of the database, and those that are `gone` there. No collector may write."""
         with quick_queries(), self._session() as session:
             expected = points_below(session, self._source) | (gone or {})
-            counts = Counter((series, time - time % HOUR_MS) for series, time in expected)
+            counts = hourly_counts(expected)
             address = self._node.client_address
             if may_adopt:
                 # This cluster is the centre, too. What is left of the former pipe there would block its name.

@@ -7,6 +7,7 @@ from tests.apps.pipe.rig import EIGHT, SOURCE, TARGET, Command, Site, pipe_line,
 from tests.certificates import issued
 from tests.nodes.rig import IP
 from tests.process.conftest import wait_for
+from tests.project.followers import COUNTS, hourly_counts, points_below
 from tests.project.pages import PROJECT, blocks_in, missing_line
 from tests.project.plant import recipe
 from tests.project.tagged_examples import tagged_examples
@@ -15,6 +16,14 @@ from tests.sim.cluster.two_sites import saved_points
 pytestmark = pytest.mark.process
 
 PAGE = PROJECT / "docs" / "pipes.md"
+
+
+def count_by_hour(side):
+    side.execute(f"CREATE CQ counts BEGIN SELECT count(**) INTO {COUNTS}.::(::) FROM {side.database} GROUP BY(1h) END")
+
+
+def wait_for_counts(side, points):
+    wait_for(lambda: hourly_counts(points) == points_below(side, COUNTS), "the query has counted all points")
 
 
 def example(tag):
@@ -89,9 +98,11 @@ def test_overwrite_lets_the_edge_win_and_can_be_undone_with_each_type_and_label(
 def test_the_advice_for_a_left_out_series_keeps_the_history_of_the_centre(edge, centre, typed, tmp_path):
     edge.execute(f"CREATE TIMESERIES {SOURCE}.press.bar BOOLEAN")
     edge.put("press.bar", [1, 2, 3], True)
-    with sending(tmp_path, f"{typed('first')} --every 200ms") as sender:
+    with sending(tmp_path, f"{typed('first')} --every 200ms --deletes") as sender:
         edge.wait_until_delivered()
         history = centre.content()
+        count_by_hour(centre)
+        wait_for_counts(centre, history)
         edge.execute(f"DELETE TIMESERIES {SOURCE}.press.bar")
         with edge.collecting("press.bar") as collected:
             sender.wait_for("pipe_series_left_out")
@@ -102,6 +113,7 @@ def test_the_advice_for_a_left_out_series_keeps_the_history_of_the_centre(edge, 
         edge.wait_until_delivered()
     with Site(centre.addresses, "root.archive") as archive:
         assert (history, collected) == (archive.content(), centre.content())
+    wait_for_counts(centre, history | collected)
 
 
 @pytest.mark.long
@@ -109,14 +121,18 @@ def test_a_backup_before_drop_pipe_has_the_unsent_points_that_then_expire(centre
     """`pipe_lagging` and `job_silent` give this advice, too."""
     with site(tmp_path / "edge", SOURCE, ttl_check_interval_ms=1_000) as edge:
         edge.put("press.bar", [1])
-        Command(tmp_path, pipe_line(edge.nodes, centre.nodes, "--once")).ends_with(0)
+        Command(tmp_path, pipe_line(edge.nodes, centre.nodes, "--once --deletes")).ends_with(0)
         edge.put("press.bar", [2, 3])
+        history = edge.content()
+        count_by_hour(edge)
         edge.execute(f"SET TTL TO {SOURCE}.press 3600000")
         with edge.collecting("meter.kwh") as collected:
             wait_for(lambda: ("press.bar", 1) not in edge.content(), "the sent point expires")
             Command(tmp_path, f"iotdb-cluster backup saved --node {edge.nodes}").ends_with(0)
             edge.execute(drop_advice("ulm").partition("and run ")[2])
         wait_for(lambda: collected == edge.content(), "the unsent points expire")
+        wait_for_counts(edge, history | collected)
+        assert [("press.bar", 1)] == list(centre.content())
     with site(tmp_path / "restored", SOURCE) as restored:
         Command(tmp_path, f"iotdb-cluster restore saved --without-ttl --node {restored.nodes}").ends_with(0)
         assert {("press.bar", 2), ("press.bar", 3)} <= restored.content().keys()
