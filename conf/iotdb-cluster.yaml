@@ -269,6 +269,10 @@ replica_num: 1
 # Maximum memory for new points of all groups. Beyond that, they are written to files.
 #memtable_limit_mb: 64
 
+# Maximum memory for the names and tags of series. Beyond that, new series are refused. The default is lower
+# with less than 64 GB of memory.
+#series_memory_limit_mb: 16384
+
 # New points are written to files after this time, and at a stop if they are few. 0: only when memory is full.
 #flush_interval_s: 3600
 

@@ -440,6 +440,12 @@ class Settings:
     memtable_limit_mb: int = STORAGE.setting(
         64, "Maximum memory for new points of all groups. Beyond that, they are written to files.", SIZE_MB
     )
+    series_memory_limit_mb: int = STORAGE.setting(
+        16_384,
+        "Maximum memory for the names and tags of series. Beyond that, new series are refused. The default is lower "
+        "with less than 64 GB of memory.",
+        _between(1, 1_048_576),
+    )
     flush_interval_s: int = STORAGE.setting(
         3_600,
         "New points are written to files after this time, and at a stop if they are few. 0: only when memory is full.",

@@ -139,6 +139,8 @@ struct Links {
   5: optional i32 reluctance
   /** format 6 */
   6: optional DiskSpeed disk_speed
+  /** format 8: what its series leave of series_memory_limit_mb; negative above that limit */
+  7: optional i64 spare_series_bytes
 }
 
 struct ReadIndexAnswer {

@@ -122,6 +122,8 @@ class Feature(Enum):
     DEFERRED_WINDOWS = FORMAT_8, "results of continuous queries that wait until the clock is trusted"
     NEGATIVE_TOTALS = FORMAT_8, "notices of negative totals that may have restarted"
 
+    SERIES_ROOM = FORMAT_8, "probes that tell how much memory a node has left for series"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -1,4 +1,4 @@
-"""What a node tells the others about its connections, and about its disk."""
+"""What a node tells the others about its connections, its disk and its memory."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -39,3 +39,5 @@ class Links:
     """Before `Feature.RELUCTANT_NODES`, a reluctant node clears `should_lead` instead."""
     disk_speed: DiskSpeed | None = None
     """None before `Feature.RELUCTANT_NODES`."""
+    spare_series_bytes: int | None = None
+    """The memory that it has left for series; negative above its limit. None before `Feature.SERIES_ROOM`."""

@@ -244,6 +244,43 @@ class ClockReport:
 
 
 @dataclass(frozen=True, slots=True)
+class CrowdedPath:
+    """A path whose series take much of the memory of all series on a node."""
+
+    path: str
+    """Empty if the reader may not see it."""
+    text: str
+    """The path as a statement names it."""
+    series: int
+    size_bytes: int
+    level: int
+    """The level at which these series have most different names. Root has 0."""
+    tag: str = ""
+    """The tag of line protocol for which that level stands, if any."""
+    is_in_measurements: bool = False
+    """True if that level is the last one."""
+
+
+@dataclass(frozen=True, slots=True)
+class SeriesReport:
+    """The series of all replicas on a node, and their estimated memory."""
+
+    count: int = 0
+    size_bytes: int = 0
+    limit_bytes: int = 0
+    """0 before 0.7, which has no limit."""
+    crowded_paths: tuple[CrowdedPath, ...] = ()
+    """The largest comes first."""
+
+    def seen(self, sees: Callable[[str], bool]) -> "SeriesReport":
+        paths = [
+            crowded if sees(crowded.path) else dataclasses.replace(crowded, path="", text="")
+            for crowded in self.crowded_paths
+        ]
+        return dataclasses.replace(self, crowded_paths=tuple(paths))
+
+
+@dataclass(frozen=True, slots=True)
 class Report:
     """The status of one node. `groups` begins with the meta group, then data groups by header."""
 
@@ -377,6 +414,7 @@ class Report:
     """The release of the IANA database that the node follows."""
     time_zone_digests: dict[str, str] = field(default_factory=dict)
     """For the named time zones that the node has used, a digest of their rules."""
+    series: SeriesReport = SeriesReport()
 
     @property
     def meta(self) -> GroupReport | None:
@@ -434,7 +472,8 @@ class Report:
         queries = tuple(query.without_paths() for query in self.continuous_queries)
         jobs = tuple(job.without_texts() for job in self.jobs)
         pipes = tuple(pipe.without_paths() for pipe in self.pipes)
-        return dataclasses.replace(self, **kept, continuous_queries=queries, jobs=jobs, pipes=pipes)
+        series = self.series.seen(sees)
+        return dataclasses.replace(self, **kept, continuous_queries=queries, jobs=jobs, pipes=pipes, series=series)
 
     def to_json(self) -> str:
         # `dataclasses.asdict` would copy every number first.

@@ -116,7 +116,7 @@ def _codes() -> Iterator[str]:
 
 
 def exposition(directory: Path) -> str:
-    """The response to GET /metrics of a node that has had a peer, a write, errors, a continuous query and a backup."""
+    """The response to GET /metrics of a node that has had a peer, tags, errors, a continuous query and a backup."""
     with running(new_nodes(directory, 2)) as nodes, gateway([node.client_address for node in nodes]) as http:
         with Session([nodes[0].client_address], dialect="current") as session:
             session.insert_row("root.a.d", 1, ["v"], [1.5])
@@ -125,6 +125,7 @@ def exposition(directory: Path) -> str:
             session.execute("CREATE CQ c BEGIN SELECT sum(v) INTO root.a.sums(v) FROM root.a.d GROUP BY(1h) END")
         Server(nodes[0].client_address).run("backup", directory / "backup")
         http.post("/write", "m v=1\nm", db="b")
+        http.post("/write", "\n".join(f"part,serial={number} v=1" for number in range(20)), db="b")
         text = ""
 
         def is_complete() -> bool:

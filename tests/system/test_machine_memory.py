@@ -71,10 +71,20 @@ def test_this_machine_tells_its_memory():
                 "pg_memory_limit_mb": 512,
                 "pg_query_max_count": 2,
                 "request_memory_limit_mb": 32,
+                "series_memory_limit_mb": 384,
             },
         ),
-        (3_850, {"pg_memory_limit_mb": 1_024, "pg_query_max_count": 4, "request_memory_limit_mb": 64}),
-        (7_800, {}),
+        (
+            3_850,
+            {
+                "pg_memory_limit_mb": 1_024,
+                "pg_query_max_count": 4,
+                "request_memory_limit_mb": 64,
+                "series_memory_limit_mb": 896,
+            },
+        ),
+        (7_800, {"series_memory_limit_mb": 1_920}),
+        (70_000, {}),
     ],
 )
 def test_the_defaults_follow_the_memory(total_mb, expected):

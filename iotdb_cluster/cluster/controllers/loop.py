@@ -18,6 +18,7 @@ from iotdb_cluster.cluster.controllers.stopping import StopController
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.metagroup.databases.placement import SizeReport, placement_payload
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
@@ -57,6 +58,7 @@ class ControlLoop:
         readers: Readers,
         offered_files: OfferedFiles,
         introductions: Introductions,
+        series_room: SeriesRoom,
     ) -> None:
         self._introductions = introductions
         self._context = context
@@ -69,7 +71,7 @@ class ControlLoop:
         self._contact_ms = settings.election_timeout_max_ms
         self._first_password = FirstPassword(context)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
-        self.reachability = Reachability(context)
+        self.reachability = Reachability(context, series_room)
         self._leadership = LeadershipController(context, cluster, self.reachability, self._members)
         self._moves = MoveController(context, copies, self._reports, self.reachability, moves)
         self.purges = PurgeController(context, cluster, groups)

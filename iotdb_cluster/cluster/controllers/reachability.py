@@ -2,7 +2,7 @@
 
 Raft keeps a leader that reaches a majority, although other nodes cannot send it their writes. So the nodes probe each
 other, and pass on what they found. A node that nobody reaches is simply down, and counts for nothing here.
-The probes also tell how fast each disk is, and which nodes are reluctant to lead.
+The probes also tell how fast each disk is, how much room each node has, and which nodes are reluctant to lead.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,6 +13,7 @@ from typing import NamedTuple
 import structlog
 
 from iotdb_cluster.cluster.controllers.disk_watch import DiskWatch
+from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.formats import Feature, supports
@@ -42,8 +43,9 @@ class HeardLinks(NamedTuple):
 class Reachability:
     """`exchange` is for any thread, the others are called in a turn."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, series_room: SeriesRoom) -> None:
         self._context = context
+        self._series_room = series_room
         self._round_ms = max(ROUND_MS, context.settings.election_timeout_min_ms)
         self._next_round_ms = 0
         self.disk = DiskWatch(context)
@@ -100,6 +102,8 @@ class Reachability:
     def exchange(self, peer: NodeId, links: Links) -> Links:
         """Note the links of another node, and return those of this one."""
         self._heard[peer] = HeardLinks(self._context.clock.now_ms(), links)
+        if links.spare_series_bytes is not None:
+            self._series_room.note_peer(peer, links.spare_series_bytes)
         if self._own.disk_speed is not None and self._context.is_disk_hanging:
             # No round ends while the turn waits for the disk.
             return replace(self._own, reluctance=Reluctance.SLOW_DISK)
@@ -123,6 +127,8 @@ class Reachability:
             self._own = Links(answering, silent, should_lead, spare_mb, self.own_reluctance, speed)
         else:
             self._own = Links(answering, silent, should_lead and not self.own_reluctance, spare_mb)
+        if supports(cluster_format, Feature.SERIES_ROOM):
+            self._own = replace(self._own, spare_series_bytes=self._series_room.spare_bytes)
         for peer in sorted(peers.keys() - self._probing):
             self._probing.add(peer)
             self._context.peers.probe(peers[peer], self._own, self._round_ms, partial(self._probed, peer))

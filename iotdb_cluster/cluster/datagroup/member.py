@@ -19,6 +19,7 @@ from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.datagroup.planning import PlannedBlock, Planner, Prepared
 from iotdb_cluster.cluster.datagroup.readers import Readers
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
+from iotdb_cluster.cluster.datagroup.series_limit import Allowance, SeriesRoom
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender, file_snapshots
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import Event, Received, SnapshotInstalled
@@ -80,6 +81,7 @@ class NodeHooks:
     sender: SnapshotSender
     receiver: SnapshotReceiver
     readers: Readers
+    series_room: SeriesRoom
 
 
 class CreationOutdated(NotLeader):
@@ -112,13 +114,14 @@ class DataGroupMember(RaftMember):
         self.applied = max(self.applied, store.covered)
         self._planner = Planner(
             holds_database=store.has_database,
-            matches=lambda pattern: bool(store.series(pattern)),
+            matches=store.has_match,
             database_of=hooks.database_of,
             auto_create=context.settings.enable_auto_create_schema,
             known_series=store.known_series,
             has_series=store.has_series,
             entry_max_bytes=context.settings.frame_max_mb * MIB - CALL_MAX_BYTES,
             generation_of=hooks.generation_of,
+            series_allowance=self._series_allowance,
         )
         self._hooks = hooks
         self._offering = Lock()
@@ -175,6 +178,10 @@ class DataGroupMember(RaftMember):
             elif isinstance(result, int) and is_mistyped(applied[result]):
                 outcomes[position] = await self._retry_tablet(plans[position], deadline)
         return outcomes
+
+    def _series_allowance(self) -> Allowance:
+        membership = self.raft.membership
+        return self._hooks.series_room.allowance(() if membership is None else membership.members)
 
     async def _retry_tablet(self, data: bytes, deadline: Deadline) -> Outcome:
         """A tablet has no gaps. So if a series was widened while it was on its way, none of its rows was written."""

@@ -45,6 +45,7 @@ from iotdb_cluster.cluster.controllers.unfit import cause_and_remedy
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import NodeHooks
 from iotdb_cluster.cluster.datagroup.readers import Readers
+from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.membership.bootstrap import Bootstrap
@@ -137,6 +138,7 @@ class ClusterNode:
         self.cluster = ClusterView()
         self._creations = CreationIndexes()
         self.groups = DataGroups(runtime, store_settings.memtable_limit_bytes)
+        self._series_room = SeriesRoom(self.context, lambda: sum([member.store.series_bytes for member in self.groups]))
         self.group_client = GroupClient(
             self.context, self.cluster.members_of, self._local_member, self.cluster.is_leaving
         )
@@ -199,7 +201,14 @@ class ClusterNode:
         self._agreed_clock = AgreedClock(self.context, self.cluster)
         self._replicas: ReplicaController = ReplicaController(*shared, self._maker, self._repairs.is_damaged)
         self._control = ControlLoop(
-            *shared, self._replicas, self.copies, moves, self.readers, self.offered_files, self.introductions
+            *shared,
+            self._replicas,
+            self.copies,
+            moves,
+            self.readers,
+            self.offered_files,
+            self.introductions,
+            self._series_room,
         )
         self._move_progress = MoveProgress(self.cluster, self.groups, self.copies)
         self._move_targets = MoveTargets(self.cluster, self.groups)
@@ -222,6 +231,7 @@ class ClusterNode:
             sender=SnapshotSender(self.context, self.offered_files),
             receiver=SnapshotReceiver(self.context),
             readers=self.readers,
+            series_room=self._series_room,
         )
         return GroupMaker(self.context, self, hooks, self._bootstrap, store_settings)
 

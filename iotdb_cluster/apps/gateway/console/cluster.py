@@ -13,7 +13,7 @@ from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.status import status_of
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.report import Report, group_name
 
 LOGIN_TIMEOUT_MS = 5_000
 
@@ -23,8 +23,8 @@ def overview(surveyor: Surveyor, call: Call) -> Response:
     with call.session(timeout_ms=LOGIN_TIMEOUT_MS) as session:
         survey = surveyor.survey(session)
         # The reports of a survey need no login, so they name no database.
-        visible = session.report().databases
-    status = status_of(replace(survey, answers=[replace(each, databases=visible) for each in survey.answers]))
+        visible = session.report()
+    status = status_of(replace(survey, answers=[_with_names(answer, visible) for answer in survey.answers]))
     nodes = {
         node: {
             "version": report.version,
@@ -38,6 +38,14 @@ def overview(surveyor: Surveyor, call: Call) -> Response:
     health = {"state": _state(status.problems), "problems": [problem.message for problem in status.problems]}
     members = _members(survey)
     return JSONResponse({"cluster": status.as_json(), "nodes": nodes, "members": members, "health": health})
+
+
+def _with_names(report: Report, visible: Report) -> Report:
+    """Add the names that the user's own node shows. Its crowded paths are those of each node with the same groups."""
+    series = report.series
+    if {group.header for group in report.groups} == {group.header for group in visible.groups}:
+        series = replace(series, crowded_paths=visible.series.crowded_paths)
+    return replace(report, databases=visible.databases, series=series)
 
 
 def _state(problems: Sequence[Problem]) -> str:

@@ -6,6 +6,9 @@ from typing import Any
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.machine_memory import Memory
 
+_BASE_MB = 512
+"""A node and its gateway need about so much under load, however few series they have."""
+
 
 def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
     """The settings whose default is too large for this memory, with their values. The `chosen` ones stay."""
@@ -17,5 +20,7 @@ def lowered_defaults(memory: Memory, chosen: Collection[str]) -> dict[str, Any]:
         "request_memory_limit_mb": memory.share_mb(64, least_mb=16, most_mb=usual.request_memory_limit_mb),
         "pg_memory_limit_mb": sql_mb,
         "pg_query_max_count": max(2, sql_mb // usual.query_memory_limit_mb),
+        # A flush of all devices briefly needs twice as much again, and a backup or a snapshot copies the series.
+        "series_memory_limit_mb": max(64, (memory.nominal_mb - _BASE_MB) // 4),
     }
     return {name: value for name, value in fitting.items() if name not in chosen and value < getattr(usual, name)}

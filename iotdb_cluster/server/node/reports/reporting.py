@@ -26,6 +26,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.server.node.reports.job_reports import job_reports
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
+from iotdb_cluster.server.node.reports.series_report import series_report, series_samples
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.partition.moves import Decision, MoveRecord
 from iotdb_cluster.storage.partition.placement import WEIGHED_BYTES
@@ -87,11 +88,13 @@ def node_report(
         moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
         cut_off_from=reachability.cut_off_from,
         disk=reachability.disk.report(now_ms),
+        series=series_report(groups, context.settings, state.tag_keys),
     )
     report = _with_peers(report, state, introductions)
     report = _with_replicas(report, state, groups, is_under_repair)
     report = _with_meta_log(report, state, agreed_time_ns)
-    report = replace(report, samples=(*report.samples, *_ages(context, state, report.continuous_queries)))
+    ages = _ages(context, state, report.continuous_queries)
+    report = replace(report, samples=(*report.samples, *series_samples(report.series), *ages))
     return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
 
 

@@ -1,0 +1,58 @@
+"""Series that fill the memory of a node, and the paths that have most of them."""
+
+from collections.abc import Iterator
+
+from iotdb_cluster.client.admin.health.problem import Finding, about_node
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.types.report import CrowdedPath, SeriesReport
+from iotdb_cluster.types.sizes import MIB
+
+_WARNING_SHARE = 0.5
+
+_FULL_SHARE = 0.98
+"""A leader knows the room of the other members only roughly, so it may begin to refuse a little below their limit."""
+
+_NAMED_SHARE = 0.1
+
+_REMEDY = (
+    "If a writer puts ids into tags or names, let it send them as values. Then back up, and delete the series that "
+    'you do not need. Or add memory, or raise the limit (docs/operate.md, "Too many series").'
+)
+
+
+def at_limit(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if _share(report.series) >= _FULL_SHARE:
+            yield about_node(report.node, f"takes no new series, and neither do its groups: {_use(report.series)}")
+
+
+def near_limit(survey: Survey) -> Iterator[Finding]:
+    for report in survey.reports.values():
+        if _WARNING_SHARE <= _share(report.series) < _FULL_SHARE:
+            yield about_node(
+                report.node, f"has many series, and will refuse new ones at its limit: {_use(report.series)}"
+            )
+
+
+def _share(series: SeriesReport) -> float:
+    return series.size_bytes / series.limit_bytes if series.limit_bytes else 0.0
+
+
+def _use(series: SeriesReport) -> str:
+    use = (
+        f"{series.count:,} series take {round(series.size_bytes / MIB)} MB, "
+        f"and series_memory_limit_mb is {series.limit_bytes // MIB}."
+    )
+    large = [crowded for crowded in series.crowded_paths if crowded.size_bytes >= _NAMED_SHARE * series.size_bytes]
+    return " ".join([use, *map(_crowded, large), _REMEDY])
+
+
+def _crowded(crowded: CrowdedPath) -> str:
+    if crowded.tag:
+        difference = f"in the tag '{crowded.tag}'"
+    elif crowded.is_in_measurements:
+        difference = "in the names of their measurements"
+    else:
+        difference = f"at level {crowded.level} of their paths"
+    place = crowded.text or "a path that 'iotdb-cluster status' names"
+    return f"{crowded.series:,} are below {place}, and differ most {difference}."

@@ -1,0 +1,127 @@
+"""At the limit of its smallest member, a group refuses new series. Nothing that is committed depends on the limit."""
+
+from dataclasses import replace
+
+import pytest
+
+from iotdb_cluster.client.admin.health.checks import find_problems
+from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.errors import RequestError
+from iotdb_cluster.types.formats import FORMAT_7
+from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.sizes import MIB
+from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
+from tests.sim.cluster.two_sites import TARGET, Site, TwoSites
+
+pytestmark = pytest.mark.slow
+
+PROBES_MS = 3_000
+NEW_SERIES = "INSERT INTO root.notes.new(time, s) VALUES (1, 1)"
+
+
+def restart_with_limit(scene, node, limit_mb):
+    node.crash(power_loss=False)
+    node.settings = replace(node.settings, series_memory_limit_mb=limit_mb)
+    node.start()
+    scene.run_ms(2 * PROBES_MS)
+
+
+def fill(scene, first=0):
+    """Create series with long attributes, until they take a little more than 1 MB."""
+    for number in range(first, first + 10):
+        scene.sql(f"CREATE TIMESERIES root.notes.d.s{number} INT32 ATTRIBUTES(note='{'x' * 110_000}')")
+    scene.run_ms(PROBES_MS)
+
+
+def refusal(scene, statement, node):
+    outcome = scene.attempt(statement, node)
+    assert isinstance(outcome, RequestError), outcome
+    return outcome.message
+
+
+def problems(scene):
+    found = find_problems(Survey([node.node.report() for node in scene.nodes if node.is_alive]))
+    return [(problem.kind, problem.subject) for problem in found if problem.kind.startswith("series")]
+
+
+def with_small_follower(**options):
+    scene = QueryScene(3, **options)
+    scene.sql("CREATE DATABASE root.notes")
+    small = next(node for node in scene.nodes[:2] if node.node.context.me.identifier != scene.owner("root.notes"))
+    restart_with_limit(scene, small, 1)
+    fill(scene)
+    return scene, small
+
+
+def test_the_smallest_member_decides_even_while_it_is_off():
+    scene, small = with_small_follower()
+    address = address_text(small.node.context.me.meta_address)
+    assert [("series_at_limit", f"node {address}")] == problems(scene)
+    for node in scene.nodes:
+        assert f"series_memory_limit_mb on {address}" in refusal(scene, NEW_SERIES, node)
+    scene.sql("INSERT INTO root.notes.d(time, s0) VALUES (1, 1)")
+
+    small.crash(power_loss=True)
+    scene.run_ms(10 * PROBES_MS)
+    assert address in refusal(scene, NEW_SERIES, scene.leader(scene.owner("root.notes")))
+
+    scene.sql("DELETE TIMESERIES root.notes.d.**")
+    scene.sql(NEW_SERIES)
+    small.start()
+    scene.settle()
+    assert [] == problems(scene)
+
+
+def test_before_format_8_only_the_limit_of_the_leader_counts():
+    scene, small = with_small_follower(old_format=FORMAT_7)
+    assert FORMAT_7 == small.node.cluster.state.format
+    scene.sql(NEW_SERIES)
+
+
+def test_a_node_above_its_limit_opens_whole_and_a_small_new_one_takes_its_replicas():
+    scene = QueryScene()
+    fill(scene)
+    fill(scene, 10)
+    scene.sql("FLUSH")
+    scene.sql("INSERT INTO root.notes.in_log(time, s) VALUES (1, 1)")
+    (first,) = scene.nodes
+    restart_with_limit(scene, first, 1)
+    assert 21 == len(scene.rows("SHOW TIMESERIES root.notes.**"))
+
+    scene._more_settings["series_memory_limit_mb"] = 1
+    second = scene.add()
+    scene.balanced()
+    scene.remove(first)
+    scene.until(lambda: not first.is_alive, 300_000)
+    assert 21 == len(scene.rows("SHOW TIMESERIES root.notes.**"))
+    assert second.node.report().series.size_bytes > 2 * MIB
+
+
+def test_a_continuous_query_says_that_it_meets_the_limit_and_catches_up_afterwards():
+    scene = QueryScene(series_memory_limit_mb=1)
+    scene.write("a", range(scene.start, scene.start + 5 * FINE_MS, 1_000))
+    fill(scene)
+    scene.sql(FINE)
+    scene.until(lambda: "query_failing" in scene.problems(), 600_000)
+    assert "too many series" in str(scene.nodes[0].node.report().continuous_queries)
+
+    scene.sql("DROP DATABASE root.notes")
+    scene.until(lambda: not scene.problems(), 600_000)
+    assert scene.sums("a", FINE_MS) == scene.points("root.fine.a")
+    assert [] == scene.rows("SHOW CQ LOSSES")
+
+
+def test_a_pipe_says_that_its_centre_meets_the_limit_and_sends_everything_afterwards():
+    sites = TwoSites(centre=Site(TARGET, seed="centre", series_memory_limit_mb=1))
+    sites.edge.put("press.bar", [sites.edge.start])
+    sites.once()
+    fill(sites.centre)
+    sites.edge.put("press.bar", [sites.edge.start + 1])
+    sites.edge.put("pump.rpm", [sites.edge.start])
+    with pytest.raises(RequestError, match="too many series"):
+        sites.once()
+
+    sites.centre.sql("DROP DATABASE root.notes")
+    sites.once()
+    assert sites.edge.content() == sites.centre.content()
+    assert [] == sites.edge.losses()
