@@ -109,8 +109,7 @@ replica_num: 1
 # A query that needs more memory fails. The default is lower with less than 4 GB of memory.
 #query_memory_limit_mb: 256
 
-# Maximum number of heavy statements that run at the same time, besides as many that have run for over 10 s.
-# Further ones wait.
+# Maximum number of heavy statements that run at the same time, besides as many long ones. Further ones wait.
 #query_running_max_count: 3
 
 # Maximum number of open queries on this node.

@@ -291,8 +291,7 @@ class Settings:
     )
     query_running_max_count: int = CLIENTS.setting(
         3,
-        "Maximum number of heavy statements that run at the same time, besides as many that have run for over 10 s. "
-        "Further ones wait.",
+        "Maximum number of heavy statements that run at the same time, besides as many long ones. Further ones wait.",
         _between(1, 1_000),
     )
     query_open_max_count: int = CLIENTS.setting(1000, "Maximum number of open queries on this node.", COUNT)
