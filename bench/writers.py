@@ -92,10 +92,34 @@ def _requests(*, changing: bool, begin_ms: int = BEGIN_MS) -> Iterator[tuple[int
         yield begin_ms + number * STEP_MS, devices.tolist()
 
 
+def fleet_rows(of_fields: int, *, is_sorted: bool) -> Iterator[tuple[int, list[int], list[list[int]]]]:
+    """The time and the devices of each request, and for each device a random ten of so many fields.
+
+    A device that reports only changes begins with all its values. So the first requests have all series in turn.
+    """
+    random = np.random.default_rng(3)
+    first = [(device, field) for field in range(0, of_fields, FIELDS) for device in range(0, FLEET, ROWS)]
+    for number, (time_ms, devices) in enumerate(_requests(changing=True)):
+        chosen = random.random((ROWS, of_fields)).argsort()[:, :FIELDS]
+        if number < len(first):
+            device, field = first[number]
+            devices, chosen = list(range(device, device + ROWS)), field + chosen.argsort()
+        yield time_ms, devices, (np.sort(chosen) if is_sorted else chosen).tolist()
+
+
 def records(
-    port: int, database: str, *, changing: bool = True, kinds: int = 1, begin_ms: int = BEGIN_MS
+    port: int,
+    database: str,
+    *,
+    changing: bool = True,
+    kinds: int = 1,
+    of_fields: int | None = None,
+    begin_ms: int = BEGIN_MS,
 ) -> Iterator[None]:
-    """`insertRecords` with a row for each of 1,000 devices. Each kind of device has its own list of measurements."""
+    """`insertRecords` with a row for each of 1,000 devices. Each kind of device has its own list of measurements.
+
+    With `of_fields`, the rows have the devices and measurements of `fleet_rows` instead.
+    """
     thrift, random = _Thrift(port, is_current=True), np.random.default_rng(2)
     empty = structs_v3.TSInsertRecordsReq(
         sessionId=thrift.session, prefixPaths=[], measurementsList=[], valuesList=[], timestamps=[], isAligned=False
@@ -108,11 +132,16 @@ def records(
     names = [_strings([f"s{kind * FIELDS + field}" for field in range(FIELDS)]) for kind in range(kinds)]
     rows = np.zeros(ROWS, [("size", ">i4"), ("cells", _CELL, FIELDS)])
     rows["size"], rows["cells"]["type"] = FIELDS * _CELL.itemsize, DataType.DOUBLE
+    fleet = None if of_fields is None else fleet_rows(of_fields, is_sorted=True)
     for time_ms, devices in _requests(changing=changing, begin_ms=begin_ms):
         rows["cells"]["value"] = random.normal(20, 5, (ROWS, FIELDS))
+        listed = [names[device % kinds] for device in devices]
+        if fleet is not None:
+            time_ms, devices, chosen = next(fleet)
+            listed = [_strings([f"s{field}" for field in own]) for own in chosen]
         lists = (
             b"".join([paths[device] for device in devices]),
-            b"".join([names[device % kinds] for device in devices]),
+            b"".join(listed),
             rows.tobytes(),
             time_ms.to_bytes(8) * ROWS,
         )

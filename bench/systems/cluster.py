@@ -113,6 +113,11 @@ class Cluster(System):
     def cpu_s(self) -> float:
         return sum(self.cpu_s_by_node())
 
+    def gateway_cpu_s(self) -> float:
+        """The CPU time so far of the processes that the nodes have started."""
+        children = [child for node in self.local.nodes if node.pid for child in psutil.Process(node.pid).children()]
+        return sum(process_cpu_s(child.pid) for child in children)
+
     def cpu_ms(self, work: Callable[[], object]) -> float:
         before = self.cpu_s()
         work()

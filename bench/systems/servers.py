@@ -11,7 +11,7 @@ from urllib.request import urlopen
 
 import psycopg
 
-from bench.systems.system import Protocol, System, wait_for
+from bench.systems.system import Protocol, System, process_cpu_s, wait_for
 from bench.writers import LOOPBACK
 
 QUESTDB = "9.3.4"
@@ -48,12 +48,14 @@ class _Server(System):
     def stop(self) -> None:
         self._running.close()
 
-    def _spawn(self, command: Sequence[str], package: str, settings: Mapping[str, str]) -> None:
+    def _spawn(self, command: Sequence[str], package: str, settings: Mapping[str, str]) -> int:
+        """Start a process, and return its id."""
         _require(command[0], package)
         with (self.directory / "output.txt").open("ab") as output:
             process = subprocess.Popen(command, stdout=output, stderr=output, env={**os.environ, **settings})
         self._running.callback(process.wait)
         self._running.callback(process.kill)
+        return process.pid
 
 
 class InfluxDb(_Server):
@@ -73,8 +75,14 @@ class InfluxDb(_Server):
             "INFLUXDB_HTTP_BIND_ADDRESS": f"{LOOPBACK}:{self._port}",
             "INFLUXDB_HTTP_LOG_ENABLED": "false",
         }
-        self._spawn(["influxd"], "influxdb", settings)
-        wait_for(lambda: _http(self._port, "/query?q=CREATE+DATABASE+bench", b""), "InfluxDB responds")
+        self._pid = self._spawn(["influxd"], "influxdb", settings)
+        wait_for(lambda: self.create_database("bench"), "InfluxDB responds")
+
+    def create_database(self, name: str) -> bytes:
+        return _http(self._port, f"/query?q=CREATE+DATABASE+{name}", b"")
+
+    def cpu_s(self) -> float:
+        return process_cpu_s(self._pid)
 
 
 class QuestDb(_Server):

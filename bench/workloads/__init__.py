@@ -22,6 +22,7 @@ from bench.workloads import (
     overload,
     pipes,
     queries,
+    senders,
     small_answers,
     spread,
     standard,
@@ -51,6 +52,7 @@ class Workload(NamedTuple):
 WORKLOADS = {
     "records": Workload(writes.records, (1, 3), ("release", "iotdb")),
     "lines": Workload(writes.lines, (1, 3), ("release", "influxdb", "questdb")),
+    "senders": Workload(senders.senders, (1, 3), ("release", "influxdb")),
     "repeated": Workload(writes.repeated, beside=("release", "iotdb")),
     "rows": Workload(writes.rows, (1, 3), ("release", "etcd")),
     "costs": Workload(costs.costs),
