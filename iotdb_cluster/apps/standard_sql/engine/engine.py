@@ -11,6 +11,7 @@ import pyarrow as pa
 from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
+from iotdb_cluster.apps.standard_sql.engine.binder import QueryBinder
 from iotdb_cluster.apps.standard_sql.engine.column_references import (
     check_qualified_columns,
     with_listed_names,
@@ -23,12 +24,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.times import with_fixed_now
 from iotdb_cluster.apps.standard_sql.engine.names import Written
 from iotdb_cluster.apps.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
 from iotdb_cluster.apps.standard_sql.engine.parsing import Query, nested_too_deeply
-from iotdb_cluster.apps.standard_sql.engine.pushdown.planner import plan_scans
-from iotdb_cluster.apps.standard_sql.engine.pushdown.subqueries import can_be_constant, replace_subqueries
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
-from iotdb_cluster.apps.standard_sql.engine.relations import named_tables
-from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
-from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.schemas import ListTables, Schemas
 from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
@@ -159,7 +155,7 @@ class Engine:
         with closing(self._new_statement()) as statement, self._call(statement):
             types = self._parameter_types(statement, query, declared)
             tree = self._prepared(query, stand_ins(query.tree, types))
-            schema = self._bind(statement, tree, pushdown=False)
+            schema = self._new_binder(statement).bind_plain(tree)
             return Description(types, _EXPLAIN_SCHEMA if query.is_explain else schema)
 
     def execute(self, query: Query, parameters: Sequence[Parameter] = ()) -> Rows:
@@ -170,10 +166,7 @@ class Engine:
                 if any(each.is_untyped for each in parameters):
                     types = self._parameter_types(statement, query, [each.known_type for each in parameters])
                     parameters = [Parameter(each.value, kind) for each, kind in zip(parameters, types, strict=False)]
-                tree = self._prepared(query, parameters)
-                if self.pushdown and any(isinstance(found, Table) for found in self._resolved.values()):
-                    replace_subqueries(tree, partial(self._rows_of, statement))
-                schema = self._bind(statement, tree, pushdown=self.pushdown)
+                schema = self._bind_to_run(statement, query, parameters)
                 if query.is_explain:
                     schema = _EXPLAIN_SCHEMA
                     batches = iter([pa.record_batch([[scan.describe() for scan in statement.scans]], schema=schema)])
@@ -213,41 +206,20 @@ class Engine:
         check_qualified_columns(tree, self._resolve_known)
         return with_listed_names(with_fixed_now(tree, datetime.now(UTC)), self._resolve)
 
-    def _bind(self, statement: Statement, tree: exp.Expr, *, pushdown: bool) -> pa.Schema:
-        """Make each table a source of the statement, and return the columns of the result."""
-        tables: list[tuple[exp.Table, Table]] = []
-        for node in named_tables(tree):
-            found = self._resolve(node)
-            if isinstance(found, Table):
-                tables.append((node, found))
-            else:
-                statement.read_rows(node, found)
+    def _new_binder(self, statement: Statement) -> QueryBinder:
+        return QueryBinder(statement, self._resolve, self._new_statement, self._interruption)
 
-        if pushdown:
-            scans = plan_scans(tree, tables, statement)
-        else:
-            scans = [RowScan(Selection.of_all(table), table.schema.names) for _, table in tables]
-        for (node, _), scan in zip(tables, scans, strict=True):
-            statement.read_scan(node, scan)
-        return statement.bind(tree)
-
-    def _rows_of(self, outer: Statement, subquery: exp.Expr, most: int) -> pa.Table | None:
-        """Run a subquery before its query. If DuckDB refuses it, the whole query decides what that means."""
-        with closing(self._new_statement()) as statement, self._interruption.stoppable(statement.interrupt):
-            try:
-                schema = self._bind(statement, subquery, pushdown=True)
-            except (PgError, duckdb.DataError, duckdb.ProgrammingError):
-                # Usually, it names a column of the outer query.
-                self._interruption.check()
-                return None
-            if not all(map(can_be_constant, schema.types)):
-                return None
-            rows = statement.first_rows(most + 1)
-            self._interruption.check()
-            if rows is None or len(rows) > most:
-                return None
-            outer.earlier_scans += statement.scans
-            return rows
+    def _bind_to_run(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> pa.Schema:
+        tree = self._prepared(query, parameters)
+        if not self.pushdown or not any(isinstance(found, Table) for found in self._resolved.values()):
+            return self._new_binder(statement).bind_plain(tree)
+        try:
+            return self._new_binder(statement).bind_with_pushdown(tree)
+        except duckdb.BinderException:
+            # The message would show the names and forms that the pushdown has made, and not those of the user.
+            with closing(self._new_statement()) as plain:
+                self._new_binder(plain).bind_plain(self._prepared(query, parameters))
+            raise
 
     def _resolve(self, node: exp.Table) -> Table | pa.Table:
         key = written_name(node.args["db"]) if node.db else None, written_name(node.this)

@@ -4,7 +4,7 @@ The pushdown takes the conditions that the nodes apply out of a query. What rema
 has the same shape for all its time ranges and devices, so it is translated, checked and bound only once.
 """
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,7 +13,6 @@ import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER
-from iotdb_cluster.apps.standard_sql.engine.scans.completeness import CompleteScan
 from iotdb_cluster.types.bounded_cache import BoundedCache
 
 SHAPES_MAX_COUNT = 64
@@ -42,12 +41,12 @@ def shape_of(tree: exp.Expr) -> tuple[object, ...]:
 
 
 class Source:
-    """A scan as an Arrow stream. DuckDB asks for a new stream each time that it reads the source."""
+    """A scan, or rows in memory, as an Arrow stream. DuckDB asks for a new stream each time that it reads them."""
 
     def __init__(self, schema: pa.Schema) -> None:
         self.schema = schema
-        self.scan: CompleteScan | None = None
-        """Each run of a query puts its own scan here."""
+        self.read: Callable[[], Iterable[pa.RecordBatch]] | None = None
+        """Each run of a query sets its own."""
         self.error: Exception | None = None
 
     def __arrow_c_schema__(self) -> object:
@@ -57,9 +56,9 @@ class Source:
         return pa.RecordBatchReader.from_batches(self.schema, self._batches()).__arrow_c_stream__()
 
     def _batches(self) -> Iterator[pa.RecordBatch]:
-        assert self.scan is not None
+        assert self.read is not None
         try:
-            yield from self.scan.batches()
+            yield from self.read()
         except Exception as error:
             # DuckDB passes on only the text of a traceback.
             self.error = error
@@ -72,9 +71,11 @@ class BoundQuery:
 
     sql: str
     cursor: duckdb.DuckDBPyConnection
-    sources: list[Source]
+    sources: dict[str, Source]
     relation: duckdb.DuckDBPyRelation
     schema: pa.Schema
+    has_casts: bool
+    """True if a column of the result was cast to a type that PostgreSQL has."""
 
 
 class Shapes:
@@ -99,13 +100,13 @@ class Shapes:
 
     def keep(self, key: Hashable, query: BoundQuery) -> None:
         """Keep a query that does not run, or close it."""
-        size = len(query.sql) + _COLUMN_SIZE * sum(len(source.schema) for source in query.sources)
+        size = len(query.sql) + _COLUMN_SIZE * sum(len(source.schema) for source in query.sources.values())
         if key in self._idle or size > _SHAPE_MAX_SIZE:
             query.cursor.close()
             return
         # An idle connection must not keep a listing of devices alive.
-        for source in query.sources:
-            source.scan = None
+        for source in query.sources.values():
+            source.read = None
         self._idle[key] = query
         if len(self._idle) > SHAPES_MAX_COUNT:
             self._idle.pop(next(iter(self._idle))).cursor.close()

@@ -12,6 +12,7 @@ from iotdb_cluster.apps.standard_sql.engine.duck import Duck, arrow_type, with_p
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import Schemas
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import with_postgres_meanings
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import is_inexact
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.relations import check_statement, point_to_source, rewrite_table_functions
 from iotdb_cluster.apps.standard_sql.engine.scans.completeness import CompleteScan
@@ -22,6 +23,9 @@ from iotdb_cluster.apps.standard_sql.errors import PgError
 
 GIVEN = "given"
 """The name under which `Statement.evaluate` offers its rows."""
+
+INEXACT_MARK = {b"numeric": b"inexact"}
+"""The metadata of a column of a result whose doubles stand in for numerics."""
 
 _BATCH_ROWS = 16_384
 _BATCH_CELLS = 500_000
@@ -55,14 +59,19 @@ class Statement:
         """Let a table of the query read rows in memory."""
         self._tables[self._new_source(node)] = rows
 
-    def bind(self, tree: exp.Expr) -> pa.Schema:
-        """Translate a query whose tables have their sources, and find the columns of its result. Reads nothing."""
-        schemas = [scan.schema.serialize().to_pybytes() for scan in self._scans.values()]
-        self._key = self.zone, shape_of(tree), tuple(self._scans), *schemas
-        self._bound = self._shapes.take(self._key) or self._translated(tree)
+    def bind(self, tree: exp.Expr, *, marks_numerics: bool = False) -> pa.Schema:
+        """Translate a query whose tables have their sources, and find the columns of its result. Reads nothing.
+
+        A result that another query will use needs `marks_numerics`.
+        """
+        schemas = [(name, schema.serialize().to_pybytes()) for name, schema in self._schemas.items()]
+        self._key = self.zone, shape_of(tree), marks_numerics, *schemas
+        self._bound = self._shapes.take(self._key) or self._translated(tree, marks_numerics=marks_numerics)
         self._is_reusable = True
-        for source, scan in zip(self._bound.sources, self._scans.values(), strict=True):
-            source.scan = CompleteScan(scan, self.reader)
+        for name, scan in self._scans.items():
+            self._bound.sources[name].read = CompleteScan(scan, self.reader).batches
+        for name, rows in self._tables.items():
+            self._bound.sources[name].read = rows.to_batches
         return self._bound.schema
 
     def start(self) -> Iterator[pa.RecordBatch]:
@@ -72,16 +81,16 @@ class Statement:
         batch_rows = min(_BATCH_ROWS, 1 + _BATCH_CELLS // len(self._bound.schema))
         return self._to_the_end(self._streams.enter_context(self._bound.relation.to_arrow_reader(batch_rows)))
 
-    def first_rows(self, count: int) -> pa.Table | None:
-        """Run the query until it has so many rows. None if DuckDB fails, but a scan's error is raised."""
+    def all_rows(self, max_count: int, max_bytes: int) -> pa.Table | None:
+        """Run the query. None if its result is larger than this, or DuckDB fails. But a scan's error is raised."""
         assert self._bound is not None
         schema = self._bound.schema
         batches = []
         try:
             for batch in self.start():
                 batches.append(pa.record_batch(batch.columns, schema=schema))
-                if sum(map(len, batches)) >= count:
-                    break
+                if sum(map(len, batches)) > max_count or sum(each.nbytes for each in batches) > max_bytes:
+                    return None
         except (duckdb.Error, pa.ArrowException, OSError):
             if self.scan_error is not None:
                 raise self.scan_error from None
@@ -125,9 +134,15 @@ class Statement:
         return [*self.earlier_scans, *self._scans.values()]
 
     @property
+    def keeps_types(self) -> bool:
+        """True if another query could read the result, and find the types that this one has computed."""
+        assert self._bound is not None
+        return not self._bound.has_casts and not any(field.metadata for field in self._bound.schema)
+
+    @property
     def scan_error(self) -> Exception | None:
         """The error of a scan, if one has failed."""
-        sources = self._bound.sources if self._bound else []
+        sources = self._bound.sources.values() if self._bound else []
         return next((source.error for source in sources if source.error is not None), None)
 
     def interrupt(self) -> None:
@@ -144,8 +159,7 @@ class Statement:
         self._bound = None
         if bound is None:
             return
-        # The rows of the catalog are registered in the cursor, and the next run needs new ones.
-        if self._is_reusable and not self._tables:
+        if self._is_reusable:
             self._shapes.keep(self._key, bound)
         else:
             bound.cursor.close()
@@ -157,30 +171,37 @@ class Statement:
             self._own_cursor = self._duck.cursor(self.zone)
         return self._own_cursor
 
+    @property
+    def _schemas(self) -> dict[str, pa.Schema]:
+        return {name: source.schema for name, source in (self._scans | self._tables).items()}
+
     def _new_source(self, node: exp.Table) -> str:
         name = f"source {len(self._scans) + len(self._tables) + 1}"
         point_to_source(node, name)
         return name
 
-    def _translated(self, tree: exp.Expr) -> BoundQuery:
+    def _translated(self, tree: exp.Expr, *, marks_numerics: bool) -> BoundQuery:
         cursor = self._cursor
-        sources = {name: Source(scan.schema) for name, scan in self._scans.items()}
-        schemas = {}
-        for name, source in (sources | self._tables).items():
+        schemas = self._schemas
+        sources = {name: Source(schema) for name, schema in schemas.items()}
+        for name, source in sources.items():
             cursor.register(name, source)
-            schemas[name] = source.schema
-        tree = with_postgres_meanings(tree, self.types_in(tree, lambda node: schemas.get(node.name)))
+        types = self.types_in(tree, lambda node: schemas.get(node.name))
+        tree = with_postgres_meanings(tree, types)
+        result_types = [types.of_output(output) for output in types.scopes.outputs(tree)] if marks_numerics else []
         rewrite_table_functions(tree)
         if isinstance(tree, exp.Values):
             tree = exp.Select(expressions=[exp.Star()], from_=exp.From(this=tree))
         sql = to_sql(tree)
         check_statement(cursor, sql, schemas)
-        relation = cursor.sql(sql)
-        names = relation.columns
-        relation = with_postgres_types(relation)
-        schema = pa.schema(zip(names, map(arrow_type, relation.types), strict=True))
+        computed = cursor.sql(sql)
+        relation = with_postgres_types(computed)
+        schema = pa.schema(zip(computed.columns, map(arrow_type, relation.types), strict=True))
+        for position, kind in enumerate(result_types[: len(schema)]):
+            if is_inexact(kind):
+                schema = schema.set(position, schema.field(position).with_metadata(INEXACT_MARK))
         self._own_cursor = None
-        return BoundQuery(sql, cursor, list(sources.values()), relation, schema)
+        return BoundQuery(sql, cursor, sources, relation, schema, has_casts=relation is not computed)
 
     def _to_the_end(self, batches: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
         """Only a query that has run to its end is sure to hold no memory and no temporary file."""

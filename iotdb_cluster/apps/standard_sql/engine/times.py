@@ -1,9 +1,12 @@
 """Converts between the times of a cluster and those of PostgreSQL, which count microseconds."""
 
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from numpy.typing import NDArray
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
@@ -13,6 +16,11 @@ TIMESTAMPTZ = pa.timestamp("us", "UTC")
 SECOND_US = 1_000_000
 HOUR_US = 3600 * SECOND_US
 DAY_US = 24 * HOUR_US
+
+RANGES_MAX_COUNT = 16
+"""Each range of a scan costs a request. So more ranges are joined across their shortest gaps."""
+_GAP_MIN_US = HOUR_US // 6
+"""A shorter gap is not worth a request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +62,36 @@ class TimeRange:
         if self.has_last:
             ends.append(f"to {self.last}")
         return " ".join(ends) or "all"
+
+
+TimeRanges = Sequence[TimeRange]
+"""They ascend, and do not overlap. With none, no time is left."""
+
+
+def union_of(ranges: Sequence[TimeRange]) -> TimeRanges:
+    """Few ranges that include all of these."""
+    kept = [times for times in ranges if not times.is_empty]
+    if len(kept) < 2:
+        return kept
+    firsts = np.array([times.first for times in kept])
+    lasts = np.array([times.last for times in kept])
+    return [times for times, _ in joined_ranges(firsts, lasts, gap_min=1)]
+
+
+def joined_ranges(
+    firsts: NDArray[np.int64], lasts: NDArray[np.int64], *, gap_min: int = _GAP_MIN_US
+) -> Iterator[tuple[TimeRange, NDArray[np.int64]]]:
+    """Few ranges that include all given ones, each with the positions of its members. Empty ones are left out."""
+    order = np.flatnonzero(firsts <= lasts)
+    order = order[np.argsort(firsts[order], kind="stable")]
+    if not len(order):
+        return
+    reached = np.maximum.accumulate(lasts[order])
+    # The difference of two times may exceed 64 bits.
+    gaps = np.where(firsts[order[1:]] > reached[:-1], firsts[order[1:]].astype(np.float64) - reached[:-1], 0)
+    widest = np.argsort(gaps, kind="stable")[::-1][: RANGES_MAX_COUNT - 1]
+    for members in np.split(order, np.sort(widest[gaps[widest] > gap_min]) + 1):
+        yield TimeRange(int(firsts[members[0]]), int(lasts[members].max())), members
 
 
 def first_time_from(micros: int, precision: Precision) -> int:

@@ -11,6 +11,8 @@ POSTGRES_FUNCTIONS = """
     RETURN date_bin(width, t, '2000-01-03 00:00Z')
 """
 
+_ZONES = ["UTC", "Europe/Berlin", "Asia/Kathmandu", "Australia/Lord_Howe"]
+
 COLUMNS = ["time", "line", "site", "x", "f", "n", "k", "ok", "s"]
 
 
@@ -30,6 +32,7 @@ class Queries:
 
     def next(self) -> str:
         forms = [self._rows, self._groups, self._groups, self._groups, self._newest, self._join, self._nested]
+        forms += [self._joined_groups, self._joined_groups, self._joined_newest, self._partners, self._wrapped]
         return self._pick([*forms, self._windows, self._first_rows, self._first_buckets, self._subqueries])()
 
     # -- parts ---------------------------------------------------------------------------------------------------------
@@ -108,8 +111,18 @@ class Queries:
                 f"date_trunc('{unit}', {of}time) {operator} date_trunc('{unit}', {instant})",
                 f"time_bucket('7 hours', {of}time) {operator} {self._time()}",
                 f"extract(epoch from {of}time) {operator} extract(epoch from {instant})",
+                f"{of}time AT TIME ZONE '{self._pick(_ZONES)}' {operator} {instant}{self._pick(['', '::timestamp'])}",
+                f"{of}time {self._pick('+-')} {self._interval()} {operator} {instant}",
+                f"{instant} - {of}time {operator} {self._interval()}",
+                f"({of}time::timestamp + {self._interval()})::date {operator} {instant}::date",
+                f"floor(extract(epoch from {of}time) / -60) {operator} floor(extract(epoch from {instant}) / -60)",
+                f"({of}time, {of}k) {self._pick(['<', '>='])} ({instant}, 2)",
+                f"({self._pick([instant, 'NULL'])} IS NULL OR {self._on_time(of)})",
             ]
         )
+
+    def _interval(self) -> str:
+        return f"interval '{self._pick(['20 minutes', '90 minutes', '6 hours', '1 day', '1 month'])}'"
 
     def _limit(self) -> str:
         count = self._pick([1, 2, 3, 7, 30])
@@ -140,6 +153,8 @@ class Queries:
                 f"floor(extract(epoch from time) / {seconds}) * {seconds}",
                 f"extract({self._pick(['hour', 'dow', 'day', 'minute'])} from time)",
                 "time::date",
+                f"date_trunc('{unit}', time - {self._interval()})",
+                f"to_char(time, '{self._pick(['YYYY-MM-DD', 'DD HH24:MI', 'HH24'])}')",
                 f"date_trunc('{unit}', time::timestamp)",
                 "(time AT TIME ZONE 'Asia/Kathmandu')::date",
             ]
@@ -278,3 +293,94 @@ class Queries:
             ]
         )
         return f"SELECT time, site, v FROM (SELECT *, {value} AS v FROM m {self._where()}) t {self._where()}"
+
+    def _machines(self) -> str:
+        """A small relation with the columns `name`, `hall` and `t`. Its names may repeat, or be null."""
+        return self._pick(
+            [
+                f"(SELECT line AS name, site AS hall, min(time) AS t FROM e {self._where()} GROUP BY 1, 2)",
+                f"(SELECT line AS name, s AS hall, time AS t FROM e {self._where()} ORDER BY time, line, site LIMIT 4)",
+                "(SELECT line AS name, max(s) AS hall, max(time) AS t FROM m GROUP BY 1)",
+                (
+                    f"(SELECT * FROM (VALUES ('a', 'x', ({self._time()})::timestamptz), ('a', 'y', NULL), "
+                    f"('c', 'y', ({self._time()})::timestamptz), ('q', NULL, 'infinity')) v(name, hall, t))"
+                ),
+                f"(SELECT 'b' AS name, 'x' AS hall, ({self._time()})::timestamptz AS t)",
+            ]
+        )
+
+    def _with_machines(self, *conditions: str) -> str:
+        kind = self._pick(["JOIN", "JOIN", "LEFT JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN"])
+        tables = self._some(["m", f"{self._machines()} d"], 2, 2)
+        more = self._pick([[], [], [self._condition("m.")], ["hall <> 'x'"]])
+        return f"{tables[0]} {kind} {tables[1]} ON {' AND '.join(['line = name', *conditions, *more])}"
+
+    def _joined_groups(self) -> str:
+        keys = self._some(["hall", "name", "site", self._bucket()], 0)
+        aggregates = [self._aggregate(of_one_device=False) for _ in range(self._pick([1, 2]))]
+        aggregates += self._some(["count(*)", "count(hall)", "max(hall)", "sum(k) FILTER (WHERE hall = 'y')"], 0, 1)
+        group = f"GROUP BY {', '.join(str(at + 1) for at in range(len(keys)))}" if keys else ""
+        return f"SELECT {', '.join([*keys, *aggregates])} FROM {self._with_machines()} {self._where()} {group}"
+
+    def _joined_newest(self) -> str:
+        keys = ", ".join(self._some(["line", "site", "hall"]))
+        order = f"time {self._pick(['DESC', 'DESC', 'ASC'])}, line, site"
+        source = f"{self._with_machines()} {self._where()}"
+        numbered = (
+            f"SELECT {keys}, time, x, row_number() OVER (PARTITION BY {keys} ORDER BY {order}) AS r FROM {source}"
+        )
+        return self._pick(
+            [
+                f"SELECT DISTINCT ON ({keys}) {keys}, x FROM {source} ORDER BY {keys}, {order}",
+                f"WITH z AS ({numbered}) SELECT * FROM z WHERE r {self._pick(['= 1', '<= 3', '< 3', 'IN (1, 4)'])}",
+                f"SELECT time, x FROM {source} ORDER BY {order} {self._limit()}",
+            ]
+        )
+
+    def _partners(self) -> str:
+        link = self._pick(
+            [
+                "time = t",
+                f"time BETWEEN t - {self._interval()} AND t",
+                f"time >= t AND time < t + {self._interval()}",
+                f"t {self._pick('<>')} time + {self._interval()}",
+                "date_trunc('hour', time) = date_trunc('hour', t)",
+                f"time <= coalesce(t, {self._time()})",
+            ]
+        )
+        edge = f"SELECT {self._pick(['min', 'max'])}(time) FROM {self._pick('me')} q WHERE q.line = m.line"
+        start = f"({self._time()})::timestamptz"
+        partners = f"FROM {self._machines()} d WHERE line = name AND {link}"
+        hours = f"generate_series({start}, {start} + interval '5 hours', interval '1 hour') t"
+        return self._pick(
+            [
+                f"SELECT time, site, k, hall FROM {self._with_machines(link)} {self._where()}",
+                f"SELECT time, site, k, hall FROM {self._with_machines()} WHERE {link}",
+                f"WITH d AS {self._machines()} SELECT count(*), (SELECT count(*) FROM d) FROM m, d WHERE {link}",
+                f"SELECT hall, (SELECT sum(k) FROM m WHERE line = name AND {link}) FROM {self._machines()} d",
+                f"SELECT time, k FROM m WHERE {self._pick(['', '', 'NOT'])} EXISTS (SELECT * {partners})",
+                f"SELECT t, count(*), max(x) FROM {hours} LEFT JOIN m ON {link} GROUP BY 1",
+                f"SELECT * FROM m WHERE time {self._pick(['=', '>=', '<'])} ({edge} AND {self._condition('q.')})",
+                f"SELECT * FROM m WHERE (line, time) IN (SELECT name, t FROM {self._machines()} d)",
+            ]
+        )
+
+    def _wrapped(self) -> str:
+        fields = ", ".join(COLUMNS[3:])
+        inner = self._pick(
+            [
+                f"SELECT m.* FROM {self._with_machines()} {self._where()}",
+                f"SELECT time, hall AS line, site, {fields} FROM {self._with_machines()}",
+                "SELECT * FROM m ORDER BY time",
+                f"SELECT time, line, coalesce(site, 'ulm') AS site, {fields} FROM m {self._where()}",
+                f"SELECT date_trunc('hour', time) AS time, line, site, {fields} FROM m GROUP BY 1, 2, 3, {fields}",
+            ]
+        )
+        join = self._pick(["JOIN", "LEFT JOIN"])
+        return self._pick(
+            [
+                f"SELECT line, {self._aggregate(of_one_device=False)} FROM ({inner}) v {self._where()} GROUP BY 1",
+                f"WITH v AS ({inner}) SELECT * FROM {self._machines()} d {join} v ON line = name {self._where('v.')}",
+                f"WITH v AS ({inner}), w AS (SELECT * FROM v {self._where()}) SELECT * FROM w {self._where()}",
+            ]
+        )

@@ -26,7 +26,7 @@ QUERIES_OF_A_DATABASE = 100
 SAMPLE_ROWS = [(5, 40), limits.SAMPLE_ROWS]
 """With the low values, few rows take the paths of many."""
 
-PLAN_PARTS = {"Rows of", "Newest rows of", "Aggregates of", "values:", "groups:"}
+PLAN_PARTS = {"Rows of", "Newest rows of", "Aggregates of", "values:", "groups:", "ranges", "of each device"}
 PLAN_PARTS |= {f"{end} {unit}:" for end in ("newest", "oldest") for unit in ("rows", "windows")}
 """Each rule of the pushdown must have been compared."""
 

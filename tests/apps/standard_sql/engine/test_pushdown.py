@@ -1,6 +1,5 @@
 """The nodes read only what a query needs, and the answer is the same as without pushdown."""
 
-import math
 from contextlib import suppress
 from dataclasses import replace
 
@@ -14,48 +13,12 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_scala
 from iotdb_cluster.apps.standard_sql.errors import PgError
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.types.formats import FORMAT_6
+from tests.apps.standard_sql.engine.plant import DAY, HOUR, LATE, START, TWO, check
 from tests.apps.standard_sql.engine.rig import opened
 
-HOUR = 3_600_000
-DAY = 24 * HOUR
-START = 1_729_980_000_000
-"""Midnight in Berlin before the clocks go back, on 27 October 2024."""
-TWO = f"from {START + 2 * HOUR}"
-LATE = "time >= '2024-10-27 00:00Z'"
 HOURLY = "SELECT time_bucket('1 hour', time) AS hour, count(*) FROM pump GROUP BY 1"
 MAXIMA = "SELECT id, max(flow) AS flow FROM pump GROUP BY id"
 NEWEST = "SELECT time, flow FROM pump p WHERE {} ORDER BY time DESC, p.id LIMIT 1"
-
-
-@pytest.fixture(scope="module")
-def plant(node):
-    with opened(node, "plant") as database:
-        database.execute("CREATE DATABASE $")
-        database.session.tag_keys("root.plant.pump", ["id"])
-        for number, name in enumerate("abc"):
-            steps = range(number, 12 - 2 * number)
-            columns = {
-                "time": [START + step * HOUR // 2 for step in steps],
-                "flow": [math.nan if (name, step) == ("c", 5) else None if step > 7 else step / 2 for step in steps],
-                "strokes": [2**53 + step if name == "b" else step for step in steps],
-            }
-            database.session.insert_tablet(f"root.plant.pump.{name}", pa.table(columns))
-        database.execute("INSERT INTO $.pump.old(time, note) VALUES (-2208988800000, 'before time zones')")
-        database.engine.time_zone = "Europe/Berlin"
-        yield database
-
-
-def check(database, sql, *parts):
-    """Each scan of the plan has its part, and pushdown does not change the answer."""
-    plan = database.plan(sql)
-    assert len(parts) == len(plan)
-    assert [] == [part for part in parts if not any(part in line for line in plan)], plan
-    pushed = database.rows(sql)
-    database.engine.pushdown = False
-    try:
-        assert sorted(database.rows(sql), key=repr) == sorted(pushed, key=repr)
-    finally:
-        database.engine.pushdown = True
 
 
 @pytest.mark.parametrize(
@@ -73,7 +36,7 @@ def check(database, sql, *parts):
         ("SELECT flow FROM pump WHERE time > NULL", "times: none"),
         ("SELECT flow FROM pump WHERE time >= '2024-10-27T02:00:00+02:00'", f"times: {TWO}; columns: flow"),
         ("SELECT flow FROM pump WHERE time >= '2024-10-26T24:00:00Z'", f"times: {TWO};"),
-        ("SELECT flow FROM pump WHERE time::date = '2024-10-27 12:00'", f"{START - DAY} to {START + 2 * DAY - 1};"),
+        ("SELECT flow FROM pump WHERE time::date = '2024-10-27 12:00'", f"{START} to {START + DAY + HOUR - 1};"),
         ("SELECT flow FROM pump WHERE date_trunc('hour', time) = '2024-10-27'", f"{START} to {START + HOUR - 1};"),
         (f"SELECT flow FROM pump WHERE extract(epoch FROM time) > {START // 1000}", "times: from "),
         ("SELECT flow FROM pump WHERE id = 'A' COLLATE nocase", "devices: 1 of 4"),
@@ -81,8 +44,7 @@ def check(database, sql, *parts):
         ("SELECT flow FROM pump WHERE time > now() - interval '1 hour'", "times: from "),
         (f"SELECT * FROM (SELECT id AS name, * FROM pump) p WHERE {LATE}", f"times: {TWO};"),
         ("WITH p AS (SELECT id AS name, flow FROM pump) SELECT * FROM p WHERE name = 'a'", "devices: 1 of 4"),
-        ("WITH p AS (SELECT * FROM pump) SELECT id FROM p WHERE id = 'a' UNION SELECT id FROM p", "devices: 4 of 4"),
-        (f"SELECT * FROM (SELECT time + interval '1 hour' AS time FROM pump) p WHERE {LATE}", "times: all"),
+        (f"SELECT * FROM (SELECT time + interval '1 hour' AS time FROM pump) p WHERE {LATE}", f"from {START + HOUR};"),
         (f"SELECT * FROM (SELECT time, count(*) OVER () FROM pump) p WHERE {LATE}", "times: all"),
         (f"SELECT * FROM (SELECT time FROM pump ORDER BY time LIMIT 9) p WHERE {LATE}", "times: all"),
         ("SELECT * FROM pump p(a, flow, id) WHERE id > 1", "devices: 4 of 4"),
@@ -109,7 +71,7 @@ def test_columns_devices_and_times(plant, sql, part):
         (f"JOIN ({MAXIMA} ORDER BY id LIMIT 1) b ON a.id = b.id WHERE a.id = 'b'", ["1 of 4", "4 of 4"]),
         (", LATERAL (SELECT * FROM pump WHERE id = a.id ORDER BY time LIMIT 2) b WHERE a.id = 'c'", ["1 of 4"] * 2),
         ("JOIN (SELECT * FROM pump WHERE id = 'b' ORDER BY time LIMIT 1) b USING (id)", ["1 of 4", "1 of 4"]),
-        ("JOIN (SELECT 'a' AS id, flow FROM pump WHERE id = 'b') b USING (id)", ["4 of 4", "1 of 4"]),
+        ("JOIN (SELECT 'a' AS id, flow FROM pump WHERE id = 'b') b USING (id)", ["1 of 4", "1 of 4"]),
         ("FULL JOIN pump b ON a.time = b.time AND a.id = 'a' AND b.id = 'c'", ["4 of 4", "4 of 4"]),
         (f"ASOF JOIN pump b ON a.id = b.id AND a.time > b.time WHERE b.{LATE}", ["times: all", "times: all"]),
     ],
@@ -155,7 +117,7 @@ def test_joins(plant, join, parts):
         ("SELECT max(t.flow) FROM (SELECT * FROM (SELECT p.id AS id, flow FROM pump p) s WHERE id < 'c') t", "Aggr"),
         ("WITH p AS (SELECT * FROM pump WHERE flow > 1) SELECT id, count(*) FROM p GROUP BY 1", "Aggregates"),
         ("SELECT id < 'c' AS flow, count(*) FROM (SELECT id FROM pump) p GROUP BY flow", "Rows"),
-        ("SELECT max(flow) FROM (SELECT strokes AS flow FROM pump) p", "Rows"),
+        ("SELECT max(flow) FROM (SELECT strokes AS flow FROM pump) p", "max_value(strokes)"),
         ("SELECT max(p::text) FROM (SELECT id FROM pump) p", "Rows"),
         ("SELECT count(flow) FILTER (WHERE id = 'a'), count(DISTINCT flow) FROM pump", "Rows"),
         ("SELECT DISTINCT id, count(flow) OVER (PARTITION BY id) FROM pump", "Rows"),
@@ -222,7 +184,7 @@ def test_series_of_several_types_in_one_measurement(database):
         ),
         ("SELECT time FROM pump WHERE note LIKE 'b%' ORDER BY time DESC LIMIT 2", "all; columns"),
         ("SELECT * FROM (SELECT id, time FROM pump) p ORDER BY time, id LIMIT 2", "oldest rows: 2"),
-        ("SELECT time FROM pump WHERE 1 = 0 ORDER BY time LIMIT 2", "all; columns"),
+        ("SELECT time FROM pump WHERE 1 = 0 ORDER BY time LIMIT 2", "times: none"),
         ("SELECT -strokes AS time FROM pump ORDER BY time LIMIT 2", "all; columns"),
         ("SELECT time, count(*) OVER () FROM pump ORDER BY time LIMIT 2", "all; columns"),
         ("SELECT DISTINCT time FROM pump ORDER BY time LIMIT 4", "oldest windows: 4"),
@@ -270,7 +232,7 @@ def test_scalar_subqueries(plant, sql, parts):
         ("min(time), max(time) FROM pump WHERE id = 'c'", ["1 of 4", f"4 of 4; times: from {START + HOUR} to"]),
         ("time, time, flow, id FROM pump ORDER BY 1 DESC LIMIT 1", ["newest rows: 1", "4 of 4; times: from"]),
         ("time, time FROM pump WHERE id = 'x' LIMIT 1", ["0 of 4", "times: none"]),
-        ("min(time), max(time), true FROM pump WHERE id = 'c'", ["1 of 4", "4 of 4; times: all"]),
+        ("min(time), max(time), true FROM pump WHERE id = 'c'", ["1 of 4", "4 of 4; times: from"]),
         ("date '2024-10-27', date '2024-10-28', true", [f"times: from {START} to"]),
     ],
 )

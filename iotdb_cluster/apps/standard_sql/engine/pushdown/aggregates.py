@@ -2,6 +2,9 @@
 
 The source then has a row for each group of devices and window, with the keys that the SELECT names and a time in the
 window. The SELECT keeps its groups. Only its aggregates change: `avg(x)` becomes a sum of sums over a sum of counts.
+
+That also holds in a join, if nothing but aggregates tells two rows of a group and window apart. The partial row then
+finds exactly the partners that each of its rows would find, be they many or none.
 """
 
 from typing import NamedTuple
@@ -9,26 +12,38 @@ from typing import NamedTuple
 import pyarrow as pa
 from sqlglot import exp
 
+from iotdb_cluster.apps.standard_sql.engine.meanings.casts import INEXACT_TYPE
 from iotdb_cluster.apps.standard_sql.engine.pushdown.buckets import bucket_around
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     clauses_of,
-    column_in,
     has_only,
-    is_about_keys,
-    is_transparent,
-    own_columns,
+    qualified,
+    relations_of,
 )
-from iotdb_cluster.apps.standard_sql.engine.scans.limits import WindowLimit
+from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_optional
+from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse
+from iotdb_cluster.apps.standard_sql.engine.scans.limits import NEWEST_ROW, WindowLimit
 from iotdb_cluster.apps.standard_sql.engine.scans.partials import PartialColumn, PartialScan, Windows
 from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan, Selection
-from iotdb_cluster.apps.standard_sql.engine.statement import Statement
-from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
-from iotdb_cluster.apps.standard_sql.engine.templates import cast, column, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.tables import TIME
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
 from iotdb_cluster.types.devices import SCAN_MAX_PARTIALS, PartialFunction, RowLimit
 
-_CLAUSES = ("expressions", "from_", "where", "with_", "group", "having", "distinct", "order", "limit", "offset")
+_CLAUSES = (
+    "expressions",
+    "from_",
+    "joins",
+    "where",
+    "with_",
+    "group",
+    "having",
+    "distinct",
+    "order",
+    "limit",
+    "offset",
+)
 
 _OF_NUMBERS: dict[type[exp.Expr], tuple[PartialFunction, ...]] = {
     exp.Sum: (PartialFunction.SUM,),
@@ -37,7 +52,18 @@ _OF_NUMBERS: dict[type[exp.Expr], tuple[PartialFunction, ...]] = {
     exp.Max: (PartialFunction.GREATEST,),
 }
 
+_UNKNOWN_FORMS = (
+    exp.WithinGroup,
+    exp.IgnoreNulls,
+    exp.RespectNulls,
+    exp.List,
+    exp.UDTF,
+    exp.GenerateSeries,
+    exp.Explode,
+)
+
 _FIRST_TIME = PartialColumn(PartialFunction.MIN_TIME)
+_ROW_COUNT = PartialColumn(PartialFunction.COUNT)
 _LAST_TIME = PartialColumn(PartialFunction.MAX_TIME)
 
 
@@ -51,17 +77,17 @@ class _Call(NamedTuple):
     condition: exp.Expr | None
     """Only the rows that meet it count."""
     partials: tuple[PartialColumn, ...]
+    counts_joined_rows: bool = False
+    """It also counts a row in which an outer join has filled in nulls for this table."""
 
 
-def push_aggregates(
-    select: exp.Select, selection: Selection, limit: WindowLimit | None, statement: Statement
-) -> Scan | None:
+def push_aggregates(use: TableUse, selection: Selection, limit: WindowLimit | None) -> Scan | None:
     """Rewrite the SELECT and return its new source. If the result might differ, change nothing and return None."""
     table = selection.table
-    calls = _calls_in(select, table)
+    calls = _calls_in(use)
     if calls is None:
         return None
-    grouping = _grouping_of(select, table, calls, statement)
+    grouping = _grouping_of(use, calls)
     if grouping is None:
         return None
     keys, windows = grouping
@@ -75,30 +101,49 @@ def push_aggregates(
     if not windows.width_us and not keys and partials in ([_FIRST_TIME], [_LAST_TIME]):
         return RowScan(selection, [TIME], limit=RowLimit(1, is_newest=partials == [_LAST_TIME]))
     if not windows.width_us and partials == [_LAST_TIME]:
-        return RowScan(selection, [TIME, *keys], only_newest=True)
+        return RowScan(selection, [TIME, *keys], device_limit=NEWEST_ROW)
 
     for each in calls:
-        each.node.replace(_combination(each))
+        each.node.replace(_combination(each, use))
     return PartialScan(selection, keys, partials, windows, limit)
 
 
-def _calls_in(select: exp.Select, table: Table) -> list[_Call] | None:
+def _calls_in(use: TableUse) -> list[_Call] | None:
     """The aggregates that must change. None if the SELECT needs single rows."""
-    if not has_only(select, *_CLAUSES):
+    select = use.select
+    functions = _aggregates_of(use) if has_only(select, *_CLAUSES) else None
+    if functions is None or not (functions or _merges_rows(select)):
         return None
-    clauses = clauses_of(select)
-    functions = []
-    for clause in clauses:
-        for node in clause.find_all(exp.AggFunc, exp.Star, exp.WithinGroup, exp.IgnoreNulls, exp.RespectNulls):
-            if isinstance(node, exp.AggFunc):
-                functions += [] if _is_window_function(node) else [node]
-            elif not isinstance(node.parent, exp.Count):
+    calls = []
+    for function in functions:
+        if (call := _call_of(function, use)) is not None:
+            calls.append(call)
+        elif not _ignores_duplicates(function):
+            return None
+    return calls
+
+
+def _aggregates_of(use: TableUse) -> list[exp.Expr] | None:
+    """The aggregates of the SELECT. None if one has an unknown form, or might belong to another query."""
+    select = use.select
+    relations = set(map(id, relations_of(select)))
+    functions: list[exp.Expr] = []
+    for clause in clauses_of(select):
+        for node in clause.find_all(exp.AggFunc, *_UNKNOWN_FORMS):
+            is_own = node.parent_select is select
+            if not isinstance(node, exp.AggFunc):
+                if is_own and not isinstance(clause, exp.Join):
+                    return None
+                continue
+            if _is_window_function(node):
+                continue
+            # An aggregate belongs to the innermost query that one of its columns belongs to.
+            whole = node.parent if isinstance(node.parent, exp.Filter) else node
+            owners = [id(use.bindings.relation_of(each)) for each in whole.find_all(exp.Column)]
+            if owners and is_own == relations.isdisjoint(owners):
                 return None
-    if not (functions or _merges_rows(select)) or not all(map(is_transparent, clauses)):
-        return None
-    calls = [_call_of(function, table) for function in functions if not _ignores_duplicates(function, table)]
-    known = [each for each in calls if each is not None]
-    return known if len(known) == len(calls) else None
+            functions += [node] if is_own else []
+    return functions
 
 
 def _is_window_function(node: exp.Expr) -> bool:
@@ -111,42 +156,53 @@ def _merges_rows(select: exp.Select) -> bool:
     """True if a SELECT without aggregates gives the same result however often a row occurs."""
     if select.args.get("group"):
         return True
+    if isinstance(select.parent, exp.Exists):
+        return not select.args.get("offset")
     distinct = select.args.get("distinct")
     return distinct is not None and not distinct.args.get("on") and select.find(exp.Window) is None
 
 
-def _ignores_duplicates(node: exp.Expr, table: Table) -> bool:
-    """True for aggregates of keys such as `count(DISTINCT tag)`, which need no change."""
-    if isinstance(node, exp.Count):
-        return isinstance(node.this, exp.Distinct) and is_about_keys(node.this, table)
-    return isinstance(node, exp.Min | exp.Max) and has_only(node, "this") and is_about_keys(node.this, table)
+def _ignores_duplicates(function: exp.Expr) -> bool:
+    """True for aggregates such as `count(DISTINCT tag)`, which need no change."""
+    argument = function.this.this if isinstance(function.this, exp.Order) else function.this
+    is_extreme = isinstance(function, exp.Min | exp.Max | exp.LogicalAnd | exp.LogicalOr) and has_only(function, "this")
+    return is_extreme or isinstance(argument, exp.Distinct)
 
 
-def _call_of(function: exp.Expr, table: Table) -> _Call | None:
-    if not isinstance(function.this, exp.Expr):
+def _call_of(function: exp.Expr, use: TableUse) -> _Call | None:
+    if not isinstance(function.this, exp.Expr) or isinstance(function.this, exp.Distinct | exp.Order):
         return None
     node = function
     value = without_parentheses(function.this)
-    condition = None
+    conditions: list[exp.Expr] = []
     if isinstance(function.parent, exp.Filter):
         node = function.parent
-        condition = node.expression.this
-    elif isinstance(value, exp.Case) and has_only(value, "ifs") and len(value.args["ifs"]) == 1:
+        conditions.append(node.expression.this)
+    if isinstance(value, exp.Case) and has_only(value, "ifs") and len(value.args["ifs"]) == 1:
         # Dashboards make a column for each device with `avg(CASE WHEN id = 'a' THEN flow END)`.
-        condition = value.args["ifs"][0].this
+        conditions.append(value.args["ifs"][0].this)
         value = value.args["ifs"][0].args["true"]
-    elif isinstance(function, exp.Count) and column_in(value, table) in table.keys:
-        condition = exp.Is(this=value.copy(), expression=exp.Null(), negate=True)
-        value = exp.Star()
-    partials = _partials_for(function, value, table)
-    return _Call(node, function, value, condition, partials) if partials else None
+    if partials := _partials_for(function, value, use):
+        return _Call(node, function, value, _all_of(conditions), partials)
+    if not isinstance(function, exp.Count) or not has_only(function, "this", "big_int"):
+        return None
+    # Any other count needs only the number of rows, and its value is tested like a condition.
+    if not isinstance(value, exp.Star | exp.Literal):
+        conditions.append(exp.Is(this=exp.paren(value), expression=exp.Null(), negate=True))
+    return _Call(node, function, exp.Star(), _all_of(conditions), (_ROW_COUNT,), counts_joined_rows=True)
 
 
-def _partials_for(function: exp.Expr, value: exp.Expr, table: Table) -> tuple[PartialColumn, ...]:
-    name = column_in(value, table)
+def _all_of(conditions: list[exp.Expr]) -> exp.Expr | None:
+    return exp.and_(*conditions) if conditions else None
+
+
+def _partials_for(function: exp.Expr, value: exp.Expr, use: TableUse) -> tuple[PartialColumn, ...]:
+    """Nothing unless the value is a field or the time of the table."""
+    table = use.table
+    name = use.column_in(value)
     field = table.fields.get(name or "")
     if isinstance(function, exp.First | exp.Last):
-        if field is None or column_in(function.expression, table) != TIME:
+        if field is None or use.column_in(function.expression) != TIME:
             return ()
         if isinstance(function, exp.First):
             return PartialColumn(PartialFunction.FIRST, field), PartialColumn(PartialFunction.MIN_TIME, field)
@@ -154,8 +210,7 @@ def _partials_for(function: exp.Expr, value: exp.Expr, table: Table) -> tuple[Pa
     if not has_only(function, "this", "big_int"):
         return ()
     if isinstance(function, exp.Count):
-        counts_rows = table.is_time(name) or isinstance(value, exp.Star | exp.Literal)
-        return (PartialColumn(PartialFunction.COUNT, field),) if field or counts_rows else ()
+        return (PartialColumn(PartialFunction.COUNT, field),) if field or table.is_time(name) else ()
     if name == TIME and isinstance(function, exp.Min | exp.Max):
         return (_FIRST_TIME if isinstance(function, exp.Min) else _LAST_TIME,)
     if field is None or not (pa.types.is_integer(field.type) or pa.types.is_floating(field.type)):
@@ -163,12 +218,14 @@ def _partials_for(function: exp.Expr, value: exp.Expr, table: Table) -> tuple[Pa
     return tuple(PartialColumn(each, field) for each in _OF_NUMBERS.get(type(function), ()))
 
 
-def _combination(call: _Call) -> exp.Expr:
+def _combination(call: _Call, use: TableUse) -> exp.Expr:
     """The aggregate as an expression of its partial aggregates."""
 
     def over(function: type[exp.Expr], *partials: PartialColumn) -> exp.Expr:
-        arguments = zip(("this", "expression"), [column(each.name) for each in partials], strict=False)
-        aggregate = function(**dict(arguments))
+        values: list[exp.Expr] = [qualified(use.node.alias_or_name, each.name) for each in partials]
+        if call.counts_joined_rows and is_optional(use.node):
+            values = [exp.Coalesce(this=values[0], expressions=[exp.Literal.number(1)])]
+        aggregate = function(**dict(zip(("this", "expression"), values, strict=False)))
         if call.condition is None:
             return aggregate
         return exp.Filter(this=aggregate, expression=exp.Where(this=call.condition.copy()))
@@ -178,32 +235,32 @@ def _combination(call: _Call) -> exp.Expr:
         case exp.Count():
             return cast(exp.Coalesce(this=over(exp.Sum, first), expressions=[exp.Literal.number(0)]), "BIGINT")
         case exp.Avg():
-            return exp.Paren(this=exp.Div(this=over(exp.Sum, first), expression=over(exp.Sum, call.partials[1])))
+            mean = exp.Paren(this=exp.Div(this=over(exp.Sum, first), expression=over(exp.Sum, call.partials[1])))
+            is_numeric = first.field is not None and pa.types.is_integer(first.field.type)
+            return exp.Cast(this=mean, to=exp.DataType(this=INEXACT_TYPE)) if is_numeric else mean
         case exp.Sum() if first.field is not None and first.field.type == pa.int32():
             return cast(over(exp.Sum, first), "HUGEINT")
     return over(type(call.function), *call.partials)
 
 
-def _grouping_of(
-    select: exp.Select, table: Table, calls: list[_Call], statement: Statement
-) -> tuple[tuple[str, ...], Windows] | None:
+def _grouping_of(use: TableUse, calls: list[_Call]) -> tuple[tuple[str, ...], Windows] | None:
     """The keys and the windows within which all expressions but the values of the aggregates are constant."""
+    table = use.table
     arguments = [node for each in calls for node in (each.value, each.function.expression) if node is not None]
     aggregated = {id(without_parentheses(node)) for node in arguments}
-    aliases = {item.alias.lower() for item in select.expressions}
-    keys = set()
+    keys = set(use.joined_by_name())
     windows = Windows()
-    for each in [each for clause in clauses_of(select) for each in own_columns(clause, select)]:
-        name = table.column_named(each.name)
-        is_alias = not each.table and each.name.lower() in aliases
-        # ORDER BY prefers an alias to a column of the same name. Other clauses prefer the column.
-        is_order = isinstance(each.parent, exp.Ordered) and each.parent.parent is select.args.get("order")
-        if id(each) in aggregated or (is_alias and (is_order or name is None)):
-            continue
-        if name in table.keys:
-            keys.add(name)
-        elif name == TIME and (bucket := bucket_around(each, statement)) is not None:
-            windows &= bucket.windows
-        else:
+    for clause in clauses_of(use.select):
+        columns = use.columns_in(clause)
+        if columns is None:
             return None
+        for each, name in columns:
+            if id(each) in aggregated:
+                continue
+            if name == TIME and (bucket := bucket_around(each, use.statement)) is not None:
+                windows &= bucket.windows
+            else:
+                keys.add(name)
+    if not keys <= table.keys.keys():
+        return None
     return tuple(name for name in table.keys if name in keys), windows

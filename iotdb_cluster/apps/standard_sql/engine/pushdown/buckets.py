@@ -1,12 +1,15 @@
 """Recognizes expressions such as `date_trunc('hour', time)`, which have one value for whole windows of time."""
 
+import re
 from math import gcd
 from typing import NamedTuple
 
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import string_in
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_constant
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import TIMESTAMP, TIMESTAMPTZ
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import field_of, is_constant
+from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import fixed_length_us, has_months
 from iotdb_cluster.apps.standard_sql.engine.scans.partials import Windows
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
@@ -16,14 +19,24 @@ from iotdb_cluster.apps.standard_sql.engine.zones import known_zone, zone_step_u
 
 _CALENDAR_DAYS = {"day": 1, "week": 7, "month": 31, "quarter": 92, "year": 366}
 _LONGEST_US = {
+    "second": SECOND_US,
     "minute": 60 * SECOND_US,
     "hour": HOUR_US,
     **{unit: days * DAY_US for unit, days in _CALENDAR_DAYS.items()},
 }
 _OTHER_FIELDS_OF_DAYS = ("dow", "isodow", "doy", "isoyear")
 
-_MONDAY_US = 946_857_600 * SECOND_US
-"""`time_bucket` counts from 3 January 2000, in UTC."""
+_FORMAT_UNITS = {
+    "second": "SS",
+    "minute": "MI",
+    "hour": "HH24|HH12|HH|AM|PM",
+    "day": r'IYYY|YYYY|YY|MONTH|MON|MM|DAY|DY|DDD|DD|D|IW|WW|Q|FM|"[^"\\]*"|[-/.,: ]',
+}
+_FORMAT_PART = re.compile("|".join(f"(?P<{unit}>{parts})" for unit, parts in _FORMAT_UNITS.items()), re.IGNORECASE)
+"""The parts of a format of `to_char`, by the unit within which they are constant."""
+
+_SAMPLE_TIME = "2020-01-15 12:00:00"
+"""The bucket of any one time shows where all buckets begin. No zone changed its clocks near this one."""
 _MONTH_US = 30 * DAY_US
 """DuckDB's length of a month in an interval."""
 _WIDTH_MAX_US = 100 * 366 * DAY_US
@@ -37,8 +50,6 @@ class Bucket(NamedTuple):
     windows: Windows
     span_us: int | None = None
     """If the expression rounds times down: a time that is at least so much later has a greater value."""
-    is_time: bool = False
-    """True if it has a span, and its value is a time or a date in the zone of the session."""
 
 
 def bucket_in(node: exp.Expr, table: Table, statement: Statement) -> Bucket | None:
@@ -51,92 +62,153 @@ def bucket_in(node: exp.Expr, table: Table, statement: Statement) -> Bucket | No
 
 
 def bucket_around(time: exp.Expr, statement: Statement) -> Bucket | None:
-    """The bucket around one use of the column `time`. None if the query needs exact times there."""
-    parent = _around(time)
-    if isinstance(parent, exp.Cast) and parent.to.is_type(exp.DType.TIMESTAMPTZ) and not parent.to.expressions:
-        return bucket_around(parent, statement)
-    if isinstance(parent, exp.Cast) and parent.to.is_type(exp.DType.TIMESTAMP) and not parent.to.expressions:
-        return _of_clock(parent, statement.zone)
-    if isinstance(parent, exp.AtTimeZone):
-        return _of_clock(parent, _zone_in(parent.args["zone"]))
-    if parent is not None and _field_of(parent) == "epoch":
-        return _of_epoch(parent)
-    return _of_calendar(time, statement.zone) or _of_call(time, statement)
-
-
-def _of_calendar(time: exp.Expr, zone: str) -> Bucket | None:
-    """The forms that apply both to an instant and to the clock of a zone."""
+    """The bucket around one use of the column `time`, or of another instant. None if the query needs exact times."""
     parent = _around(time)
     if parent is None:
         return None
-    is_date = isinstance(parent, exp.Cast) and parent.to.is_type(exp.DType.DATE)
-    if is_date or (isinstance(parent, exp.Date) and len(list(parent.iter_expressions())) == 1):
-        return _truncated(parent, "day", zone)
-    if (field := _field_of(parent)) is not None:
-        bucket = _truncated(parent, "day" if field in _OTHER_FIELDS_OF_DAYS else field, zone)
-        return bucket and Bucket(parent, bucket.windows)
-    if function_name(parent) == "date_trunc" and len(parent.expressions) == 2:
-        return _truncated(parent, string_in(parent.expressions[0]), zone)
+    if _is_cast(parent, exp.DType.TIMESTAMPTZ):
+        return bucket_around(parent, statement)
+    if (shift_us := _shift_of(parent, time, statement)) is not None:
+        return _shifted(bucket_around(parent, statement), shift_us)
+    if _is_cast(parent, exp.DType.TIMESTAMP):
+        return _without_span(_in_zone(_of_clock(parent, statement), statement.zone))
+    if isinstance(parent, exp.AtTimeZone):
+        return _without_span(_in_zone(_of_clock(parent, statement), _zone_in(parent.args["zone"])))
+    if field_of(parent) == "epoch":
+        return _of_epoch(parent)
+    if function_name(parent) == "date_trunc" and len(parent.expressions) == 3 and _is_second(time, parent):
+        return _in_zone(_truncated(parent, string_in(parent.expressions[0])), _zone_in(parent.expressions[2]))
+    if function_name(parent) == "date_bin" and _is_second(time, parent):
+        return _bins(parent, TIMESTAMPTZ, statement)
+    if function_name(parent) == "time_bucket" and _is_second(time, parent):
+        zone = _zone_of_time_bucket(parent, statement)
+        bucket = _in_zone(_bins(parent, TIMESTAMPTZ, statement), zone) if zone is not None else None
+        return bucket if zone == "UTC" else _without_span(bucket)
+    return _in_zone(_of_calendar(parent), statement.zone)
+
+
+def _of_clock(clock: exp.Expr, statement: Statement) -> Bucket | None:
+    """The bucket around the reading of a clock. Its windows are those of that clock."""
+    parent = _around(clock)
+    if parent is None:
+        return None
+    if (shift_us := _shift_of(parent, clock, statement)) is not None:
+        return _shifted(_of_clock(parent, statement), shift_us)
+    if function_name(parent) == "time_bucket" and _is_second(clock, parent):
+        is_plain = all(isinstance(argument, exp.Interval) for argument in parent.expressions[2:])
+        return _bins(parent, TIMESTAMP, statement) if is_plain and _zone_of_time_bucket(parent, statement) else None
+    return _of_calendar(parent)
+
+
+def _of_calendar(node: exp.Expr) -> Bucket | None:
+    """The forms that apply both to an instant and to a clock. Their windows are those of the clock."""
+    if _is_cast(node, exp.DType.DATE) or (isinstance(node, exp.Date) and len(list(node.iter_expressions())) == 1):
+        return _truncated(node, "day")
+    if (field := field_of(node)) is not None:
+        # The field of the seconds has their fraction.
+        unit = "day" if field in _OTHER_FIELDS_OF_DAYS else field
+        return None if unit.startswith("second") else _without_span(_truncated(node, unit))
+    if function_name(node) == "date_trunc" and len(node.expressions) == 2:
+        return _truncated(node, string_in(node.expressions[0]))
+    if function_name(node) == "to_char" and len(node.expressions) == 2:
+        return _without_span(_truncated(node, _unit_of_format(string_in(node.expressions[1]) or "")))
     return None
 
 
-def _of_clock(clock: exp.Expr, zone: str | None) -> Bucket | None:
-    """A clock goes back at times, so its buckets have no span."""
-    bucket = None if zone is None else _of_calendar(clock, zone)
+def _truncated(expression: exp.Expr, unit: str | None) -> Bucket | None:
+    span_us = _LONGEST_US.get((unit or "").lower().removesuffix("s"))
+    return None if span_us is None else Bucket(expression, Windows(gcd(span_us, DAY_US)), span_us)
+
+
+def _unit_of_format(text: str) -> str | None:
+    parts = list(_FORMAT_PART.finditer(text))
+    if sum(len(part[0]) for part in parts) < len(text):
+        return None
+    return next((unit for unit in _FORMAT_UNITS if any(part.lastgroup == unit for part in parts)), None)
+
+
+def _in_zone(bucket: Bucket | None, zone: str | None) -> Bucket | None:
+    """Turn the windows of a clock into windows of instants."""
+    if bucket is None or zone is None:
+        return None
+    if zone == "UTC":
+        return bucket
+    span_us = bucket.span_us
+    if span_us is not None and span_us >= DAY_US:
+        # No zone has ever set its clocks back by more than a day.
+        span_us += DAY_US
+    return Bucket(bucket.expression, bucket.windows & Windows(zone_step_us(zone), depend_on_zone=True), span_us)
+
+
+def _without_span(bucket: Bucket | None) -> Bucket | None:
+    """For a value that may fall again, as a clock or the day of the week does."""
     return bucket and Bucket(bucket.expression, bucket.windows)
 
 
-def _of_call(time: exp.Expr, statement: Statement) -> Bucket | None:
-    parent = _around(time)
-    if not isinstance(parent, exp.Anonymous) or len(parent.expressions) < 2:
+def _shift_of(node: exp.Expr, time: exp.Expr, statement: Statement) -> int | None:
+    """The microseconds that `time - interval '6 hours'` adds. Plants begin their days and shifts in this way."""
+    if not isinstance(node, exp.Add | exp.Sub) or without_parentheses(node.this) is not time:
         return None
-    first, second, *more = parent.expressions
-    if without_parentheses(second) is not time:
+    length_us = fixed_length_us(node.expression, statement) if is_constant(node.expression) else None
+    if length_us is None or abs(length_us) > DAY_US:
         return None
-    match function_name(parent), more:
-        case "date_trunc", [zone]:
-            return _truncated(parent, string_in(first), _zone_in(zone))
-        case "date_bin", [origin] if is_constant(origin):
-            bins = _bins(first, call("epoch_us", cast(origin.copy(), "TIMESTAMPTZ")), statement)
-            return bins and Bucket(parent, bins, bins.width_us, is_time=True)
-        case "time_bucket", []:
-            bins = _bins(first, exp.Literal.number(_MONDAY_US), statement)
-            if bins is not None and bins.width_us >= _MONTH_US:
-                # The width may have months, whose lengths differ.
-                return Bucket(parent, bins & Windows(DAY_US), bins.width_us * 31 // 30, is_time=True)
-            return bins and Bucket(parent, bins, bins.width_us, is_time=True)
-        case "time_bucket", [zone] if (day := _truncated(parent, "day", _zone_in(zone))) is not None:
-            bins = _bins(first, exp.Literal.number(_MONDAY_US), statement)
-            return bins and Bucket(parent, bins & day.windows)
+    return length_us if isinstance(node, exp.Add) else -length_us
+
+
+def _shifted(bucket: Bucket | None, shift_us: int) -> Bucket | None:
+    if bucket is None:
+        return None
+    windows = bucket.windows
+    return bucket._replace(windows=windows._replace(origin_us=(windows.origin_us - shift_us) % windows.width_us))
+
+
+def _zone_of_time_bucket(function: exp.Expr, statement: Statement) -> str | None:
+    """UTC if the call has no zone. None if its zone is unknown, or if months in its offset make its buckets uneven."""
+    zone: str | None = "UTC"
+    for position, argument in enumerate(function.expressions[2:]):
+        is_named = isinstance(argument, exp.Kwarg | exp.PropertyEQ)
+        value = argument.expression if is_named else argument
+        name = argument.name.lower() if is_named else _name_by_position(position, value)
+        if name == "timezone":
+            zone = _zone_in(value)
+        elif name != "origin" and has_months(cast(value.copy(), "INTERVAL"), statement):
+            return None
+    return zone
+
+
+def _name_by_position(position: int, value: exp.Expr) -> str:
+    """The type of the first further argument says which one it is. An unknown one counts as an offset."""
+    if position == 0 and string_in(value) is not None:
+        return "timezone"
+    is_time = isinstance(value, exp.Cast) and value.to.is_type(*exp.DataType.TEMPORAL_TYPES)
+    return (
+        "origin" if (position == 0 and is_time) or (position == 1 and not isinstance(value, exp.Interval)) else "offset"
+    )
+
+
+def _bins(function: exp.Expr, time_type: str, statement: Statement) -> Bucket | None:
+    """Buckets of one width. DuckDB computes one of them, so their origin and offset may have any form."""
+    width, _, *options = function.expressions
+    values = [each.expression if isinstance(each, exp.Kwarg | exp.PropertyEQ) else each for each in options]
+    if not all(map(is_constant, [width, *values])):
+        return None
+    sample = function.copy()
+    sample.expressions[1].replace(cast(exp.Literal.string(_SAMPLE_TIME), time_type))
+    items = [call("epoch_us", cast(width.copy(), "INTERVAL")), call("epoch_us", sample)]
+    match statement.evaluate_once(exp.Select(expressions=items)):
+        case [(int(width_us), int(start_us))] if 0 < width_us <= _WIDTH_MAX_US:
+            if width_us < _MONTH_US or not has_months(cast(width.copy(), "INTERVAL"), statement):
+                return Bucket(function, Windows(width_us, start_us % width_us), width_us)
+            return Bucket(function, Windows(DAY_US, start_us % DAY_US), width_us * 31 // 30)
     return None
 
 
-def _truncated(expression: exp.Expr, unit: str | None, zone: str | None) -> Bucket | None:
-    span_us = _LONGEST_US.get((unit or "").lower().removesuffix("s"))
-    if span_us is None or zone is None:
-        return None
-    windows = Windows(gcd(span_us, zone_step_us(zone)), depend_on_zone=zone != "UTC")
-    if windows.depend_on_zone and span_us >= DAY_US:
-        # No zone has ever set its clocks back by more than a day.
-        span_us += DAY_US
-    return Bucket(expression, windows, span_us, is_time=True)
+def _is_cast(node: exp.Expr, kind: exp.DType) -> bool:
+    return isinstance(node, exp.Cast) and node.to.is_type(kind) and not node.to.expressions
 
 
-def _field_of(node: exp.Expr) -> str | None:
-    """The field that `extract` or `date_part` takes."""
-    if isinstance(node, exp.Extract):
-        return node.name.lower()
-    if function_name(node) == "date_part" and len(node.expressions) == 2:
-        return (string_in(node.expressions[0]) or "").lower()
-    return None
-
-
-def is_epoch_of_time(node: exp.Expr, table: Table) -> bool:
-    """True for `extract(epoch FROM time)`."""
-    if _field_of(node) != "epoch":
-        return False
-    time = without_parentheses(node.expression or node.expressions[1])
-    return isinstance(time, exp.Column) and table.column_named(time.name) == TIME
+def _is_second(argument: exp.Expr, function: exp.Expr) -> bool:
+    return len(function.expressions) > 1 and without_parentheses(function.expressions[1]) is argument
 
 
 def _of_epoch(extraction: exp.Expr) -> Bucket | None:
@@ -158,16 +230,6 @@ def _of_epoch(extraction: exp.Expr) -> Bucket | None:
 
 def _positive_integer(node: exp.Expr) -> int | None:
     return int(node.name) if isinstance(node, exp.Literal) and node.is_int and int(node.name) > 0 else None
-
-
-def _bins(width: exp.Expr, origin_us: exp.Expr, statement: Statement) -> Windows | None:
-    if not is_constant(width):
-        return None
-    width_us = call("epoch_us", cast(width.copy(), "INTERVAL"))
-    match statement.evaluate_once(exp.Select(expressions=[width_us, origin_us])):
-        case [(int(length), int(origin))] if 0 < length <= _WIDTH_MAX_US:
-            return Windows(length, origin % length)
-    return None
 
 
 def _zone_in(node: exp.Expr) -> str | None:

@@ -1,11 +1,12 @@
-"""Takes apart the conditions that compare an expression with constants."""
+"""Takes comparisons apart, and knows which of them never hold for null."""
 
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import has_only, is_constant
-from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import field_of, has_only, is_constant
+from iotdb_cluster.apps.standard_sql.engine.templates import function_name, without_parentheses
 from iotdb_cluster.types.filters import CompareOp
 
 _OPERATORS: dict[type[exp.Expr], tuple[CompareOp, CompareOp]] = {
@@ -17,6 +18,21 @@ _OPERATORS: dict[type[exp.Expr], tuple[CompareOp, CompareOp]] = {
     exp.LTE: (CompareOp.LTEQ, CompareOp.GTEQ),
 }
 """The operator if the constant stands on the right, and if it stands on the left."""
+
+_NODES = {operator: kind for kind, (operator, _) in _OPERATORS.items()}
+
+NEGATED = {
+    CompareOp.EQ: CompareOp.NEQ,
+    CompareOp.NEQ: CompareOp.EQ,
+    CompareOp.GT: CompareOp.LTEQ,
+    CompareOp.GTEQ: CompareOp.LT,
+    CompareOp.LT: CompareOp.GTEQ,
+    CompareOp.LTEQ: CompareOp.GT,
+}
+"""These also hold for NaN, which is greater than every number."""
+
+_NULL_FOR_NULL = (exp.Paren, exp.Cast, exp.Neg, exp.Add, exp.Sub, exp.Mul, exp.Div, exp.Floor, exp.AtTimeZone, exp.Date)
+_NULL_FOR_NULL_NAMES = ("date_trunc", "date_bin", "time_bucket", "timezone", "to_timestamp")
 
 
 class Comparison(NamedTuple):
@@ -51,3 +67,52 @@ def comparison_in(condition: exp.Expr) -> Comparison | None:
 def _is_one_value(node: exp.Expr) -> bool:
     """A collation on a constant would change the comparison."""
     return isinstance(node, exp.Literal) or (is_constant(node) and node.find(exp.Any, exp.All, exp.Collate) is None)
+
+
+def sides_of(condition: exp.Expr) -> Iterator[tuple[exp.Expr, CompareOp, exp.Expr]]:
+    """Each order or equality that a condition implies, once with each operand on the left."""
+    pairs: list[tuple[exp.Expr, type[exp.Expr], exp.Expr]] = []
+    if isinstance(condition, exp.Between) and not condition.args.get("symmetric"):
+        pairs = [(condition.this, exp.GTE, condition.args["low"]), (condition.this, exp.LTE, condition.args["high"])]
+    elif type(condition) in _OPERATORS and not isinstance(condition, exp.NEQ):
+        pairs = [(condition.this, type(condition), condition.expression)]
+    for left, kind, right in pairs:
+        if not any(side.find(exp.Any, exp.All, exp.Collate) for side in (left, right)):
+            yield without_parentheses(left), _OPERATORS[kind][0], without_parentheses(right)
+            yield without_parentheses(right), _OPERATORS[kind][1], without_parentheses(left)
+
+
+def compared(left: exp.Expr, operator: CompareOp, right: exp.Expr) -> exp.Expr:
+    """A new comparison of copies."""
+    return _NODES[operator](this=exp.paren(left), expression=exp.paren(right))
+
+
+def rejects_null(condition: exp.Expr) -> bool:
+    """True if a condition cannot hold while all its columns are null."""
+    condition = without_parentheses(condition)
+    if isinstance(condition, exp.Connector):
+        parts = [rejects_null(part) for part in condition.flatten()]
+        return any(parts) if isinstance(condition, exp.And) else isinstance(condition, exp.Or) and all(parts)
+    is_negated = isinstance(condition, exp.Not)
+    test = without_parentheses(condition.this) if is_negated else condition
+    if isinstance(test, exp.Is) and isinstance(test.expression, exp.Null):
+        return is_negated != bool(test.args.get("negate")) and is_null_with_column(test.this)
+    # `<> ALL` of an empty array is true even for null.
+    if is_negated or condition.find(exp.All) is not None:
+        return False
+    if isinstance(condition, exp.Between | exp.In | exp.Like | exp.RegexpLike):
+        return is_null_with_column(condition.this)
+    return type(condition) in _OPERATORS and any(map(is_null_with_column, (condition.this, condition.expression)))
+
+
+def is_null_with_column(value: exp.Expr) -> bool:
+    """True if an expression is null while all its columns are."""
+    return is_null_with(value, lambda part: isinstance(part, exp.Column))
+
+
+def is_null_with(value: exp.Expr, is_null: Callable[[exp.Expr], bool]) -> bool:
+    """True if an expression is null whenever those of its parts are that `is_null` chooses."""
+    if is_null(value):
+        return True
+    passes_null = isinstance(value, _NULL_FOR_NULL) or function_name(value) in _NULL_FOR_NULL_NAMES or field_of(value)
+    return bool(passes_null) and any(is_null_with(part, is_null) for part in value.iter_expressions())

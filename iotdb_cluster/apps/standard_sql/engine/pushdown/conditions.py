@@ -1,151 +1,279 @@
-"""Finds the conditions that a row of a table must meet to have an effect on the result.
+"""Finds what a row of a relation must meet to have an effect on the result.
 
-They come from WHERE and ON of the SELECT that reads the table, and from outer queries that get its rows unchanged.
+That comes from WHERE and ON of the SELECT that reads the relation, and from the queries around this SELECT, as far as
+it passes their columns on.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from sqlglot import exp
 
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, Output
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import is_null_with_column, rejects_null, sides_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
-    conjuncts,
+    clauses_of,
     has_only,
+    has_plain_groups,
     is_constant,
     is_plain_relation,
     is_scalar,
+    is_transparent,
+    relations_of,
+    sort_key,
+    unqualified,
+    using_names,
     where_of,
 )
-from iotdb_cluster.apps.standard_sql.engine.relations import cte_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import (
+    Filter,
+    binding_joins,
+    filters_in,
+    is_nearest_partner,
+    is_optional,
+    select_around,
+)
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
 from iotdb_cluster.apps.standard_sql.engine.templates import column, without_parentheses
+from iotdb_cluster.types.filters import CompareOp
 
-_NULL_REJECTING = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Between, exp.In, exp.Like, exp.RegexpLike)
+_PASSING_CLAUSES = ("expressions", "from_", "joins", "where", "with_", "group", "having", "distinct", "order")
+"""A limit is missing here, because it counts the rows that an outer condition drops."""
+
+_COLUMNS_MAX_COUNT = 16
+"""Each subquery with `x + x AS x` doubles the columns of an inherited condition."""
 
 
-def conditions_on(relation: exp.Expr, tables: Sequence[exp.Table]) -> list[exp.Expr]:
-    """The conditions on a table or subquery in FROM. `tables` are the nodes of all the user's tables.
+class Link(NamedTuple):
+    """A row counts only if `own operator other` holds for some row of `partner`.
 
-    The qualifiers of their columns do not count. A condition with a column that the relation lacks is about another
-    relation. Those of the relation's own SELECT are nodes of the tree, and no copies.
+    The columns of `own` belong to the relation, and those of `other` to the partner. Their qualifiers do not count.
     """
-    clause = relation.parent
-    select = clause.parent if isinstance(clause, exp.From | exp.Join) else None
-    if not isinstance(select, exp.Select) or not is_plain_relation(relation):
-        return []
-    joins: list[exp.Join] = select.args.get("joins") or []
-    if not joins:
-        own = [each for each in where_of(select) if _is_about(each, relation, allows_bare=True)]
-        return [*own, *_inherited(select, tables)]
-    if not all(map(is_known_join, joins)) or (isinstance(clause, exp.Join) and clause.method == "ASOF"):
-        # An ASOF join chooses the nearest row. Without that row, it would choose another one.
-        return []
 
-    # With USING, a name without a qualifier may mean the column of two other tables.
-    allows_bare = len(joins) == 1 or not any(join.args.get("using") or join.method == "NATURAL" for join in joins)
-    has_right_join = any(join.side in ("RIGHT", "FULL") for join in joins)
-    is_optional = has_right_join or (isinstance(clause, exp.Join) and clause.side == "LEFT")
-
-    found = [each for each in where_of(select) if _is_about(each, relation, allows_bare=allows_bare)]
-    if not has_right_join:
-        inner_joins = [join for join in joins if not join.side and join.method != "ASOF"]
-        for join in inner_joins:
-            found += [each for each in conjuncts(join.args.get("on")) if _is_about(each, relation, allows_bare=False)]
-    if is_optional:
-        # An outer join fills in nulls for a row that is not read. The condition must reject these, too.
-        found = [each for each in found if _rejects_null(each)]
-    if is_optional and not has_right_join:
-        assert clause is not None
-        found += [each for each in conjuncts(clause.args.get("on")) if _is_about(each, relation, allows_bare=False)]
-    if not has_right_join and any(relation is table for table in tables):
-        found += _of_equal_times(relation, select, tables)
-    return found
+    own: exp.Expr
+    operator: CompareOp
+    other: exp.Expr
+    partner: exp.Expr
 
 
-def is_known_join(join: exp.Join) -> bool:
-    return (
-        has_only(join, "this", "on", "using", "side", "kind", "method")
-        and join.kind in ("", "INNER", "OUTER", "CROSS")
-        and (join.method in ("", "NATURAL") or (join.method == "ASOF" and join.side in ("", "LEFT")))
-    )
+@dataclass
+class Requirements:
+    """What a row must meet. The columns of the conditions belong to its relation, and their qualifiers do not count."""
+
+    conditions: list[exp.Expr] = field(default_factory=list)
+    removable: list[exp.Expr] = field(default_factory=list)
+    """Those of the conditions that stand in the tree, and that the query need not test again if a scan has."""
+    links: list[Link] = field(default_factory=list)
 
 
-def _is_about(condition: exp.Expr, relation: exp.Expr, *, allows_bare: bool) -> bool:
-    qualifiers = {each.table.lower() for each in condition.find_all(exp.Column)}
-    allowed = {relation.alias_or_name.lower(), ""} if allows_bare else {relation.alias_or_name.lower()} - {""}
-    return bool(qualifiers) and qualifiers <= allowed and is_scalar(condition)
+def requirements_of(relation: exp.Expr, bindings: Bindings) -> Requirements:
+    requirements = Requirements()
+    select = select_around(relation)
+    if select is None or not _keeps_its_rows(relation, bindings):
+        return requirements
+    for candidate in filters_in(select, relation):
+        _add_filter(requirements, candidate, relation, bindings)
+    requirements.links += _links_of_using(relation, select, bindings)
+    if is_nearest_partner(relation):
+        # A condition in the join may also stand for the equality without which DuckDB would refuse it.
+        requirements.removable.clear()
+        return requirements
+
+    implied = _inherited(relation, select, bindings)
+    implied.conditions += _of_filtered_aggregates(relation, select, bindings)
+    may_be_null = is_optional(relation)
+    requirements.conditions += [each for each in implied.conditions if not may_be_null or rejects_null(each)]
+    requirements.links += [link for link in implied.links if not may_be_null or is_null_with_column(link.own)]
+    return requirements
 
 
-def _rejects_null(condition: exp.Expr) -> bool:
-    if not isinstance(condition, _NULL_REJECTING) or not isinstance(condition.this, exp.Column):
-        return False
-    others = [each for each in condition.iter_expressions() if each.arg_key != "this"]
-    # `<> ALL` of an empty array is true even for null.
-    return all(is_constant(each) and not isinstance(each, exp.All) for each in others)
+def use_of(query: exp.Expr) -> exp.Expr | None:
+    """The relation in an outer FROM that has the rows of a query."""
+    node = query
+    while isinstance(node.parent, exp.Subquery | exp.Lateral) and has_only(node.parent, "this", "alias"):
+        node = node.parent
+    return node if node is not query and select_around(node) is not None else None
 
 
-def _of_equal_times(relation: exp.Expr, select: exp.Select, tables: Sequence[exp.Table]) -> Iterator[exp.Expr]:
-    """With `a.time = b.time`, the bounds of `a.time` in WHERE also hold for `b.time`."""
-    joins: list[exp.Join] = select.args["joins"]
-    relations = [select.args["from_"].this, *[join.this for join in joins]]
-    partners = [each for each in relations if each is not relation and any(each is table for table in tables)]
-    usable = [join for join in joins if join.method != "ASOF" and (not join.side or join.this is relation)]
-    equalities = [*where_of(select), *[each for join in usable for each in conjuncts(join.args.get("on"))]]
-    pairs = [_equated_tables(each) for each in equalities]
-    is_using_time = len(joins) == 1 and any(
-        name.name.lower() == TIME for join in usable for name in join.args.get("using") or ()
-    )
-
-    for partner in filter(is_plain_relation, partners):
-        if is_using_time or {relation.alias_or_name.lower(), partner.alias_or_name.lower()} in pairs:
-            for condition in where_of(select):
-                is_bound = _rejects_null(condition) and condition.this.name.lower() == TIME
-                if is_bound and _is_about(condition, partner, allows_bare=False):
-                    yield condition
+def _keeps_its_rows(relation: exp.Expr, bindings: Bindings) -> bool:
+    """The conditions on a table name its columns as it lists them. So its alias must not rename them."""
+    if bindings.source_of(relation) is not None:
+        return is_plain_relation(relation)
+    return isinstance(relation, exp.Values | exp.Unnest) or has_only(relation, "this", "alias")
 
 
-def _equated_tables(condition: exp.Expr) -> set[str]:
-    """The qualifiers in `a.time = b.time`."""
-    sides = [condition.this, condition.expression] if isinstance(condition, exp.EQ) else []
-    return {side.table.lower() for side in sides if isinstance(side, exp.Column) and side.name.lower() == TIME}
-
-
-def _inherited(select: exp.Select, tables: Sequence[exp.Table]) -> Iterator[exp.Expr]:
-    """The conditions of the outer query, if this SELECT only filters rows and computes columns."""
-    if not has_only(select, "expressions", "from_", "where", "with_") or not all(map(is_scalar, select.expressions)):
+def _add_filter(requirements: Requirements, candidate: Filter, relation: exp.Expr, bindings: Bindings) -> None:
+    condition, must_reject_null = candidate
+    if is_constant(condition) or (is_scalar(condition) and bindings.only_relation_of(condition) is relation):
+        if not must_reject_null:
+            requirements.conditions.append(condition)
+            requirements.removable += [] if is_constant(condition) else [condition]
+        elif rejects_null(condition):
+            requirements.conditions.append(condition)
         return
-    outer = only_use_of(select)
-    if outer is None:
+    for link in _links_in(condition, relation, bindings):
+        if not must_reject_null or is_null_with_column(link.own):
+            requirements.links.append(link)
+
+
+def _links_in(condition: exp.Expr, relation: exp.Expr, bindings: Bindings) -> Iterator[Link]:
+    if isinstance(condition, exp.In) and condition.args.get("query") is not None:
+        yield from _links_to_subquery(condition, relation, bindings)
         return
-    for condition in conditions_on(outer, tables):
-        origins = {each.name: origin_of(each.name, select) for each in condition.find_all(exp.Column)}
-        if None not in origins.values():
-            holder = exp.Paren(this=condition.copy())
-            for each in list(holder.find_all(exp.Column)):
-                each.replace(column(origins[each.name] or ""))
-            yield holder.this
+    if isinstance(condition, exp.Exists) and _has_only_joined_rows(condition.this):
+        for part in where_of(condition.this):
+            yield from _links_in(part, relation, bindings)
+        return
+    for own, operator, other in sides_of(condition):
+        if not (is_scalar(own) and is_scalar(other)) or bindings.only_relation_of(own) is not relation:
+            continue
+        partner = bindings.only_relation_of(other)
+        if partner is None or partner is relation:
+            continue
+        # The nulls of an outer join or of ROLLUP are no row of the partner.
+        is_always_a_row = partner.parent_select is relation.parent_select and not is_optional(partner)
+        if is_always_a_row or is_null_with_column(other):
+            yield Link(own, operator, other, partner)
 
 
-def only_use_of(select: exp.Select) -> exp.Expr | None:
-    """The subquery around a SELECT, or the only reference to it if it is a WITH query."""
-    parent = select.parent
-    if isinstance(parent, exp.Subquery):
-        return parent
-    if not isinstance(parent, exp.CTE) or parent.alias_column_names:
+def _has_only_joined_rows(query: exp.Expr) -> bool:
+    """True if a query has no row unless one passes its WHERE. With an aggregate, it would have one anyway."""
+    is_plain = isinstance(query, exp.Select) and has_only(query, "expressions", "from_", "joins", "where", "limit")
+    return is_plain and all(map(is_scalar, query.expressions))
+
+
+def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings) -> Iterator[Link]:
+    """`(id, time) IN (SELECT ...)` needs a partner, as a join does."""
+    subquery = condition.args["query"]
+    values = condition.this.expressions if isinstance(condition.this, exp.Tuple) else [condition.this]
+    outputs = bindings.outputs(subquery) or []
+    names = {output.name.lower() for output in outputs if output.has_known_position}
+    if len(values) == len(outputs) == len(names):
+        for value, output in zip(values, outputs, strict=True):
+            if is_scalar(value) and bindings.only_relation_of(value) is relation:
+                yield Link(without_parentheses(value), CompareOp.EQ, column(output.name), subquery)
+
+
+def _links_of_using(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Iterator[Link]:
+    relations = relations_of(select)
+    for join in binding_joins(relation, select):
+        names = using_names(join)
+        # In an ASOF join, the last name is no equality.
+        for name in names[:-1] if join.method == "ASOF" else names:
+            on_the_left = [
+                each for each in relations[: (join.index or 0) + 1] if bindings.has_column(each, name) is not False
+            ]
+            # An earlier USING may have merged several columns of this name, but the first one stands for them.
+            if not on_the_left or not bindings.has_column(on_the_left[0], name):
+                continue
+            if join.this is relation:
+                yield Link(column(name), CompareOp.EQ, column(name), on_the_left[0])
+            elif on_the_left[0] is relation:
+                yield Link(column(name), CompareOp.EQ, column(name), join.this)
+
+
+def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> list[exp.Expr]:
+    """A SELECT without groups needs only the rows that pass the FILTER of one of its aggregates."""
+    clauses = [*select.expressions, *filter(None, [select.args.get("having")])]
+    functions = [function for clause in clauses for function in clause.find_all(exp.AggFunc)]
+    if not functions or not has_only(select, "expressions", "from_", "joins", "where", "with_", "having"):
+        return []
+    if not all(is_transparent(clause) and clause.find(exp.Window) is None for clause in clauses):
+        return []
+    conditions = []
+    for function in functions:
+        condition = function.parent.expression.this if isinstance(function.parent, exp.Filter) else None
+        if condition is None or bindings.only_relation_of(condition) is not relation:
+            return []
+        conditions.append(condition)
+    return [exp.or_(*conditions)]
+
+
+def _inherited(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Requirements:
+    """What the outer query requires of the rows of a SELECT, in terms of one relation of that SELECT."""
+    inherited = Requirements()
+    query = _whole_query(select)
+    use = use_of(query)
+    if use is None or not has_only(select, *_PASSING_CLAUSES) or not has_plain_groups(select):
+        return inherited
+    values = _passed_values(relation, select, use, bindings, is_part=query is not select)
+    outer = requirements_of(use, bindings)
+    for condition in outer.conditions:
+        if (own := _substituted(condition, values)) is not None:
+            inherited.conditions.append(own)
+    for link in outer.links:
+        if (own := _substituted(link.own, values)) is not None:
+            inherited.links.append(link._replace(own=own))
+    return inherited
+
+
+def _whole_query(select: exp.Select) -> exp.Expr:
+    """The SELECT, or the UNION, INTERSECT or EXCEPT of which it is a part. A condition filters each part alike."""
+    query: exp.Expr = select
+    node: exp.Expr = select
+    while (parent := node.parent) is not None:
+        if isinstance(parent, exp.SetOperation) and has_only(parent, "this", "expression", "distinct", "order"):
+            query = parent
+        elif not isinstance(parent, exp.Subquery) or not has_only(parent, "this"):
+            break
+        node = parent
+    return query
+
+
+def _passed_values(
+    relation: exp.Expr, select: exp.Select, use: exp.Expr, bindings: Bindings, *, is_part: bool
+) -> Callable[[str], exp.Expr | None]:
+    """Gives the value behind a column of `use`, if that depends only on one row of the relation."""
+    outer = bindings.outputs(use) or []
+    inner = bindings.outputs(select) or []
+    if len(outer) != len(inner) or (is_part and not all(each.has_known_position for each in outer + inner)):
+        return lambda name: None
+    groups = [[_value_in(relation, Output("", key), bindings) for key in keys] for keys in _groups_of_rows(select)]
+
+    def value_of(name: str) -> exp.Expr | None:
+        positions = [at for at, output in enumerate(outer) if output.name.lower() == name.lower()]
+        value = _value_in(relation, inner[positions[0]], bindings) if len(positions) == 1 else None
+        if value is None or not all(value in keys for keys in groups):
+            return None
+        return value if not is_part or _has_widest_type(value, relation, bindings) else None
+
+    return value_of
+
+
+def _groups_of_rows(select: exp.Select) -> Iterator[list[exp.Expr | None]]:
+    """The keys of each window and of DISTINCT ON. Their rows affect each other, so only whole groups may go."""
+    for clause in clauses_of(select):
+        for window in clause.find_all(exp.Window):
+            yield list(window.args.get("partition_by") or ())
+    distinct = select.args.get("distinct")
+    if distinct is not None and distinct.args.get("on") is not None:
+        yield [sort_key(key, select) for key in distinct.args["on"].expressions]
+
+
+def _value_in(relation: exp.Expr, output: Output, bindings: Bindings) -> exp.Expr | None:
+    if output.relation is relation:
+        return column(output.origin)
+    item = output.item
+    if item is None or not is_scalar(item) or bindings.only_relation_of(item) is not relation:
         return None
-    assert isinstance(parent.parent, exp.With)
-    uses = [node for node in select.root().find_all(exp.Table) if cte_of(node) is parent]
-    return uses[0] if len(uses) == 1 and not parent.parent.recursive else None
+    return unqualified(without_parentheses(item))
 
 
-def origin_of(name: str, select: exp.Select) -> str | None:
-    """The column of FROM that a SELECT returns unchanged under a name."""
-    stars = [item for item in select.expressions if item.is_star]
-    named = [item for item in select.expressions if item.alias_or_name.lower() == name.lower()]
-    if len(stars) + len(named) != 1:
-        return None
-    if stars:
-        star = stars[0].this if isinstance(stars[0], exp.Column) else stars[0]
-        return name if isinstance(star, exp.Star) and has_only(star) else None
-    value = without_parentheses(named[0].unalias())
-    relation = select.args["from_"].this
-    return value.name if isinstance(value, exp.Column) and _is_about(value, relation, allows_bare=True) else None
+def _has_widest_type(value: exp.Expr, relation: exp.Expr, bindings: Bindings) -> bool:
+    """Another part of a UNION may widen the type of a field, and so change what a comparison means."""
+    table = bindings.table_of(relation)
+    name = table.column_named(value.name) if table is not None and isinstance(value, exp.Column) else None
+    return table is not None and (name == TIME or name in table.keys)
+
+
+def _substituted(expression: exp.Expr, value_of: Callable[[str], exp.Expr | None]) -> exp.Expr | None:
+    holder = exp.Paren(this=expression.copy())
+    columns = list(holder.find_all(exp.Column))
+    for each in columns:
+        value = value_of(each.name)
+        if value is None:
+            return None
+        each.replace(value if isinstance(value, exp.Column) else exp.Paren(this=value))
+    has_grown = len(list(holder.find_all(exp.Column))) > max(len(columns), _COLUMNS_MAX_COUNT)
+    return without_parentheses(holder) if columns and not has_grown else None

@@ -1,15 +1,27 @@
 """Questions about expressions that several rules of the pushdown ask."""
 
+from contextlib import closing
+from functools import cache
+
+import duckdb
 from sqlglot import exp
 
+from iotdb_cluster.apps.standard_sql.engine.meanings.rules import string_in
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.engine.templates import column, function_name, without_parentheses
 
-_PURE_FUNCTIONS = frozenset(
+_TRANSLATED_FUNCTIONS = frozenset(
     {"date_bin", "date_part", "date_trunc", "time_bucket", "to_char", "to_date", "to_timestamp", "timezone"}
     | {"make_date", "make_timestamptz", "epoch_ms", "btrim", "make_interval", "substr", "unhex"}
 )
-"""Of the functions that sqlglot does not know, these are scalar, and give the same result for the same arguments."""
+"""These are pure, too. DuckDB lacks them, or they are so usual that they should not wait for its list."""
+
+_PURE_IN_DUCKDB = """
+    SELECT function_name, len(parameters) FROM duckdb_functions() WHERE function_name NOT IN (
+        SELECT function_name FROM duckdb_functions() WHERE function_type <> 'scalar' OR stability = 'VOLATILE'
+    )
+    GROUP BY ALL HAVING bool_and(stability = 'CONSISTENT')
+"""
 
 _RANDOM = (exp.Rand, exp.Randn, exp.Randstr, exp.Normal, exp.Uniform, exp.Uuid, exp.TableSample)
 _OF_THE_CLOCK = (
@@ -28,6 +40,7 @@ _OF_MANY_ROWS = (exp.Query, exp.UDTF, exp.GenerateSeries, exp.Explode, exp.List)
 _OF_UNNAMED_COLUMNS = (exp.Columns, exp.PositionalColumn, exp.Lambda)
 _OPAQUE = (*_CHANGING, *_OF_MANY_ROWS, *_OF_UNNAMED_COLUMNS)
 _NOT_SCALAR = (*_OPAQUE, exp.AggFunc, exp.Window)
+_SEVERAL_GROUPINGS = (exp.Rollup, exp.Cube, exp.GroupingSets)
 _NOT_CONSTANT = (*_NOT_SCALAR, exp.Column, exp.Star)
 
 
@@ -55,6 +68,26 @@ def set_where(select: exp.Select, conditions: list[exp.Expr]) -> None:
     select.set("where", exp.Where(this=exp.and_(*enclosed, copy=False)) if enclosed else None)
 
 
+def set_on(join: exp.Expr, conditions: list[exp.Expr]) -> None:
+    enclosed = [exp.Paren(this=each) for each in conditions]
+    join.set("on", exp.and_(*enclosed, copy=False) if enclosed else exp.true())
+
+
+def joins_of(select: exp.Select) -> list[exp.Join]:
+    joins: list[exp.Join] = select.args.get("joins") or []
+    return joins
+
+
+def relations_of(select: exp.Select) -> list[exp.Expr]:
+    """The tables, subqueries and functions in FROM and after JOIN, in their order."""
+    return [clause.this for clause in (select.args.get("from_"), *joins_of(select)) if clause is not None]
+
+
+def using_names(clause: exp.Expr) -> list[str]:
+    """The names after USING, in lower case."""
+    return [name.name.lower() for name in clause.args.get("using") or ()]
+
+
 def is_repeatable(node: exp.Expr) -> bool:
     """True if an expression or a query has no function that is random or unknown."""
     return _lacks(node, _CHANGING)
@@ -76,9 +109,22 @@ def is_constant(node: exp.Expr) -> bool:
 
 def _lacks(node: exp.Expr, kinds: tuple[type[exp.Expr], ...]) -> bool:
     for part in node.walk():
-        if isinstance(part, kinds) or (isinstance(part, exp.Anonymous) and function_name(part) not in _PURE_FUNCTIONS):
+        if isinstance(part, kinds) or (isinstance(part, exp.Anonymous) and not _is_pure(part)):
             return False
     return True
+
+
+def _is_pure(function: exp.Anonymous) -> bool:
+    """True if a function that sqlglot does not know is scalar, and gives the same result for the same arguments."""
+    name = function_name(function)
+    return name in _TRANSLATED_FUNCTIONS or (name, len(function.expressions)) in _pure_functions()
+
+
+@cache
+def _pure_functions() -> frozenset[tuple[str, int]]:
+    """DuckDB's own, each with its number of arguments. A macro may hide an aggregate, so none is among them."""
+    with closing(duckdb.connect(config={"threads": 1, "enable_external_access": False})) as connection:
+        return frozenset(connection.execute(_PURE_IN_DUCKDB).fetchall())
 
 
 def is_about_keys(node: exp.Expr, table: Table) -> bool:
@@ -98,6 +144,34 @@ def unqualified(node: exp.Expr) -> exp.Expr:
     return node.transform(lambda part: column(part.name) if isinstance(part, exp.Column) else part)
 
 
+def qualified(relation: str, name: str) -> exp.Column:
+    return exp.Column(this=exp.to_identifier(name, quoted=True), table=exp.to_identifier(relation, quoted=True))
+
+
+def field_of(node: exp.Expr) -> str | None:
+    """The field that `extract` or `date_part` takes."""
+    if isinstance(node, exp.Extract):
+        return node.name.lower()
+    if function_name(node) == "date_part" and len(node.expressions) == 2:
+        return (string_in(node.expressions[0]) or "").lower()
+    return None
+
+
+def is_plain_star(item: exp.Expr) -> bool:
+    """True for `*` and `name.*`, without DuckDB's EXCLUDE or REPLACE."""
+    star = item.this if isinstance(item, exp.Column) else item
+    return isinstance(star, exp.Star) and has_only(star)
+
+
+def is_sort_key(node: exp.Expr) -> bool:
+    """True for a whole item of the ORDER BY or DISTINCT ON of a SELECT. Those prefer the columns of the result."""
+    while isinstance(node.parent, exp.Paren):
+        node = node.parent
+    clause = node.parent and node.parent.parent
+    is_in_clause = isinstance(clause, exp.Order | exp.Distinct) and isinstance(clause.parent, exp.Select)
+    return is_in_clause and isinstance(node.parent, exp.Ordered | exp.Tuple)
+
+
 def sort_key(node: exp.Expr, select: exp.Select) -> exp.Expr | None:
     """The expression that ORDER BY or DISTINCT ON means by a position or an alias. None if that is not certain."""
     node = without_parentheses(node)
@@ -111,7 +185,7 @@ def sort_key(node: exp.Expr, select: exp.Select) -> exp.Expr | None:
         # DuckDB's `* REPLACE (...)` can give the name to another value.
         if not all(has_only(star) for item in items if item.is_star for star in item.find_all(exp.Star)):
             return None
-        named = [item for item in items if item.alias.lower() == node.name.lower()]
+        named = [item for item in items if item.alias_or_name.lower() == node.name.lower()]
         if named:
             return without_parentheses(named[0].unalias()) if len(named) == 1 else None
     return node
@@ -127,29 +201,17 @@ def is_plain_relation(node: exp.Expr) -> bool:
     return has_only(node, "this", "db", "catalog", "alias") and not node.alias_column_names
 
 
-def only_reader_of(node: exp.Expr) -> exp.Select | None:
-    """The SELECT that has this table or subquery, and nothing else, in its FROM."""
-    select = node.parent.parent if isinstance(node.parent, exp.From) else None
-    if isinstance(select, exp.Select) and not select.args.get("joins") and is_plain_relation(node):
-        return select
-    return None
-
-
 def clauses_of(select: exp.Select) -> list[exp.Expr]:
     """The parts of a SELECT that work on the rows of its FROM."""
     return [child for child in select.iter_expressions() if not isinstance(child, exp.From | exp.With)]
 
 
-def own_columns(node: exp.Expr, select: exp.Select) -> list[exp.Column]:
-    """The columns in a clause of a SELECT of one table, without those that name a table of an outer query."""
-    qualifiers = ("", select.args["from_"].this.alias_or_name.lower())
-    return [each for each in node.find_all(exp.Column) if each.table.lower() in qualifiers]
+def has_plain_groups(select: exp.Select) -> bool:
+    """False with ROLLUP and its kin, which put a row into several groups, and nulls in place of its keys."""
+    group = select.args.get("group")
+    return group is None or (has_only(group, "expressions") and group.find(*_SEVERAL_GROUPINGS) is None)
 
 
 def has_independent_rows(select: exp.Select) -> bool:
     """True if each row of a SELECT is computed from one row or one group of its source, and from no others."""
-    group = select.args.get("group")
-    if group is not None and not has_only(group, "expressions"):
-        return False
-    across_groups = (exp.Window, exp.Rollup, exp.Cube, exp.GroupingSets)
-    return all(_lacks(clause, (*_OPAQUE, *across_groups)) for clause in clauses_of(select))
+    return has_plain_groups(select) and all(_lacks(clause, (*_OPAQUE, exp.Window)) for clause in clauses_of(select))

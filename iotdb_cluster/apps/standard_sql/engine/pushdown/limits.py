@@ -11,7 +11,6 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import INTEGERS
 from iotdb_cluster.apps.standard_sql.engine.pushdown.buckets import bucket_in
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     clauses_of,
-    column_in,
     has_independent_rows,
     has_only,
     is_scalar,
@@ -19,11 +18,13 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     unqualified,
     where_of,
 )
+from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse
+from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
 from iotdb_cluster.apps.standard_sql.engine.scans.limits import WindowLimit
 from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
-from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
+from iotdb_cluster.apps.standard_sql.engine.tables import TIME
 from iotdb_cluster.apps.standard_sql.engine.templates import call, column, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TimeRange, first_time_from
 from iotdb_cluster.types.devices import RowLimit
@@ -47,31 +48,51 @@ class _Head(NamedTuple):
     is_descending: bool
 
 
-def with_row_limit(rows: RowScan, select: exp.Select, statement: Statement) -> RowScan | None:
-    """The scan for a SELECT that returns its first rows in the order of time. None for any other SELECT."""
-    table = rows.selection.table
+class TimeOrder(NamedTuple):
+    """A sort key that orders the rows of a table by their time."""
+
+    is_newest: bool
+    slack_us: int
+    """It does so only for rows that are at least so far apart."""
+    has_ties: bool
+    """Rows with different times may have the same key, and further keys would choose among them."""
+
+
+def time_order_of(key: exp.Expr, use: TableUse, *, is_descending: bool, is_last: bool) -> TimeOrder | None:
+    name = use.column_in(key)
+    if use.table.is_time(name):
+        # Rows of one microsecond have the same `time`.
+        return TimeOrder(is_descending, 0, name == TIME and use.table.precision is Precision.NS and not is_last)
+    trend = trend_of(key, use.table, use.statement) if use.owns(key) else None
+    return None if trend is None else TimeOrder(is_descending != trend.is_falling, trend.slack_us, not is_last)
+
+
+def with_row_limit(rows: RowScan, use: TableUse) -> RowScan | None:
+    """The scan for a SELECT of one table that returns its first rows in the order of time. None for any other."""
+    select = use.select
     head = _head_of(select)
     if head is None or not has_only(select, *_CLAUSES) or not all(map(is_scalar, clauses_of(select))):
         return None
-    name = column_in(head.key, table)
-    if not table.is_time(name):
+    conditions = where_of(select)
+    is_last = len(select.args["order"].expressions) == 1
+    order = time_order_of(head.key, use, is_descending=head.is_descending, is_last=is_last)
+    if order is None or not all(map(use.owns, conditions)) or (order.has_ties and use.column_in(head.key) is None):
         return None
-    limit = RowLimit(head.row_count, is_newest=head.is_descending)
-    # Rows of one microsecond have the same `time`, so further columns would choose among them.
-    has_ties = name == TIME and table.precision is Precision.NS and len(select.args["order"].expressions) > 1
-    if has_ties or where_of(select):
-        times = _sampled_times(rows.selection, where_of(select), limit, statement)
+    limit = RowLimit(head.row_count, is_newest=order.is_newest)
+    if order.has_ties or order.slack_us or conditions:
+        times = _sampled_times(rows.selection, conditions, limit, order.slack_us, use.statement)
         return replace(rows, selection=rows.selection.within(times))
     return replace(rows, limit=limit)
 
 
-def window_limit(select: exp.Select, table: Table, statement: Statement) -> WindowLimit | None:
+def window_limit(use: TableUse) -> WindowLimit | None:
     """The limit for a SELECT that is ordered by a bucket, and has at least one row for each bucket with data."""
+    select, table, statement = use.select, use.table, use.statement
     head = _head_of(select)
-    if head is None or not _keeps_all_buckets(select):
+    if head is None or not use.owns(head.key) or not _keeps_all_buckets(select):
         return None
     precision = table.precision
-    if column_in(head.key, table) == TIME:
+    if use.column_in(head.key) == TIME:
         return WindowLimit(head.row_count, precision.per_second, 0, is_newest=head.is_descending)
     bucket = bucket_in(head.key, table, statement)
     if bucket is None or bucket.span_us is None:
@@ -116,13 +137,13 @@ def row_count_of(select: exp.Select) -> int | None:
     if options is not None and not has_only(options, "rows"):
         return None
     # FETCH FIRST ROW ONLY has no number.
-    count = _number_in(limit.expression or limit.args.get("count") or exp.Literal.number(1))
+    count = number_in(limit.expression or limit.args.get("count") or exp.Literal.number(1))
     offset = select.args.get("offset")
-    skipped = 0 if offset is None else _number_in(offset.expression)
+    skipped = 0 if offset is None else number_in(offset.expression)
     return None if count is None or skipped is None else count + skipped
 
 
-def _number_in(node: exp.Expr) -> int | None:
+def number_in(node: exp.Expr) -> int | None:
     node = without_parentheses(node)
     while isinstance(node, exp.Cast) and plain_type(node.to) in INTEGERS:
         node = node.this
@@ -131,20 +152,19 @@ def _number_in(node: exp.Expr) -> int | None:
 
 
 def _sampled_times(
-    selection: Selection, conditions: list[exp.Expr], limit: RowLimit, statement: Statement
+    selection: Selection, conditions: list[exp.Expr], limit: RowLimit, slack_us: int, statement: Statement
 ) -> TimeRange:
     """A range at one end that has enough rows which meet the conditions. It has all times if samples find too few."""
     table = selection.table
     names = {TIME, *[table.column_named(each.name) for node in conditions for each in node.find_all(exp.Column)]}
-    if None in names:
-        return TimeRange()
     query = exp.select(call("epoch_us", column(TIME))).from_(GIVEN).where(*map(unqualified, conditions))
     query = query.order_by(exp.Ordered(this=column(TIME), desc=limit.is_newest)).limit(1).offset(limit.count - 1)
     columns = [name for name in table.schema.names if name in names]
     for size in [size for size in SAMPLE_ROWS if size >= limit.count]:
         sample = _sample(RowScan(selection, columns, limit=replace(limit, count=size)), statement)
         if found := statement.evaluate(query, sample):
-            micros = TimeRange(first=found[0][0]) if limit.is_newest else TimeRange(last=found[0][0])
+            edge_us = found[0][0]
+            micros = TimeRange(first=edge_us - slack_us) if limit.is_newest else TimeRange(last=edge_us + slack_us)
             return TimeRange.of_micros(micros, table.precision)
         if len(sample) < size:
             break

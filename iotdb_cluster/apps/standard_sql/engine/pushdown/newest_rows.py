@@ -1,101 +1,105 @@
-"""Recognizes queries that need only the newest row of each device."""
+"""Recognizes queries that need only the newest rows of each device, or its oldest ones.
+
+Such a query keeps the first rows of each group in an order of time. If joins, conditions and groups treat all rows of a
+device alike, then a row can be among the first n only if it is among the first n of its device.
+"""
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from sqlglot import exp
 
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import comparison_in
+from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import requirements_of, use_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
-    clauses_of,
     has_only,
-    is_about_keys,
     is_scalar,
-    own_columns,
+    joins_of,
     sort_key,
     where_of,
 )
-from iotdb_cluster.apps.standard_sql.engine.pushdown.limits import row_count_of
-from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
+from iotdb_cluster.apps.standard_sql.engine.pushdown.limits import number_in, row_count_of, time_order_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse
 from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
-from iotdb_cluster.types.precision import Precision
+from iotdb_cluster.types.devices import RowLimit
+from iotdb_cluster.types.filters import CompareOp
+
+_CLAUSES = ("expressions", "from_", "joins", "where", "with_", "distinct", "order", "limit", "offset")
 
 
-def needs_only_newest(select: exp.Select, table: Table) -> bool:
-    """True if an older row of a device cannot be in the result."""
-    if not _has_only_conditions_on_devices(select, table):
-        return False
-    if not has_only(select, "expressions", "from_", "where", "with_", "distinct", "order", "limit", "offset"):
-        return False
-    if not all(map(is_scalar, clauses_of(select))):
-        return _keeps_first_row_numbers(select, table)
+class _Choice(NamedTuple):
+    """A SELECT needs only the first `count` rows of each group, in an order. None stands for an unknown key."""
+
+    groups: Sequence[exp.Expr | None]
+    order: Sequence[tuple[exp.Expr | None, bool]]
+    """Each key, and whether it is descending."""
+    count: int
+
+
+def limit_of_each_device(use: TableUse) -> RowLimit | None:
+    select = use.select
+    if not has_only(select, *_CLAUSES):
+        return None
+    choice = _of_clauses(select) or _of_row_number(use)
+    if choice is None or not all(name in use.table.keys for name in use.joined_by_name()):
+        return None
+    deciding = [*where_of(select), *joins_of(select), *choice.groups]
+    if not all(part is not None and use.depends_only_on_device(part) for part in deciding):
+        return None
+    for number, (key, is_descending) in enumerate(choice.order, 1):
+        if key is None:
+            return None
+        if not use.depends_only_on_device(key):
+            order = time_order_of(key, use, is_descending=is_descending, is_last=number == len(choice.order))
+            is_exact = order is not None and not order.slack_us and not order.has_ties
+            return RowLimit(choice.count, is_newest=order.is_newest) if order is not None and is_exact else None
+    return None
+
+
+def _of_clauses(select: exp.Select) -> _Choice | None:
+    """DISTINCT ON, or ORDER BY with LIMIT."""
     order = select.args.get("order")
-    if order is None or not _puts_newest_first(order.expressions, table, select):
-        return False
-
     distinct = select.args.get("distinct")
-    if distinct is not None:
-        groups = distinct.args.get("on")
-        return groups is not None and all(_is_key(sort_key(each, select), table) for each in groups.expressions)
-    return row_count_of(select) == 1
+    if order is None or not all(map(is_scalar, [*select.expressions, order, *filter(None, [distinct])])):
+        return None
+    keys = [(sort_key(ordered.this, select), bool(ordered.args.get("desc"))) for ordered in order.expressions]
+    if distinct is None:
+        count = row_count_of(select)
+        return _Choice([], keys, count) if count else None
+    groups = distinct.args.get("on")
+    return None if groups is None else _Choice([sort_key(key, select) for key in groups.expressions], keys, 1)
 
 
-def _has_only_conditions_on_devices(select: exp.Select, table: Table) -> bool:
-    """True if WHERE keeps all rows of a device or none. It may compare tags with the columns of an outer query."""
-    conditions = where_of(select)
-    names = [table.column_named(each.name) for condition in conditions for each in own_columns(condition, select)]
-    return all(map(is_scalar, conditions)) and all(name in table.keys for name in names)
-
-
-def _keeps_first_row_numbers(select: exp.Select, table: Table) -> bool:
-    """`SELECT ... FROM (SELECT *, row_number() OVER (PARTITION BY tag ORDER BY time DESC) AS n ...) WHERE n = 1`."""
-    numbered = [item for item in select.expressions if not is_scalar(item)]
-    if len(numbered) != 1 or not has_only(select, "expressions", "from_", "where"):
-        return False
-    name, window = numbered[0].alias.lower(), numbered[0].unalias()
+def _of_row_number(use: TableUse) -> _Choice | None:
+    """`SELECT ... FROM (SELECT *, row_number() OVER (PARTITION BY tag ORDER BY time DESC) AS n ...) WHERE n <= 3`."""
+    select = use.select
+    numbered = [item.unalias() for item in select.expressions if not is_scalar(item)]
+    if len(numbered) != 1 or not has_only(select, "expressions", "from_", "joins", "where", "with_"):
+        return None
+    window = numbered[0]
     if not isinstance(window, exp.Window) or not isinstance(window.this, exp.RowNumber):
-        return False
+        return None
     if not has_only(window, "this", "partition_by", "order", "over") or not window.args.get("order"):
-        return False
-    if not all(is_about_keys(each, table) for each in window.args.get("partition_by") or ()):
-        return False
-    if not _puts_newest_first(window.args["order"].expressions, table, None):
-        return False
-
-    subquery = select.parent
-    outer = subquery.parent.parent if isinstance(subquery, exp.Subquery) and subquery.parent else None
-    if not isinstance(outer, exp.Select) or outer.args.get("joins") or outer.args["from_"].this is not subquery:
-        return False
-    assert subquery is not None
-    is_unique = table.column_named(name) is None and select.named_selects.count(name) == 1
-    if not is_unique or not has_only(subquery, "this", "alias") or subquery.alias_column_names:
-        return False
-    return any(
-        isinstance(each, exp.EQ)
-        and isinstance(each.this, exp.Column)
-        and each.this.name.lower() == name
-        and each.this.table.lower() in ("", subquery.alias.lower())
-        and _is_one(each.expression)
-        for each in where_of(outer)
-    )
+        return None
+    count = _greatest_number(window, use)
+    if not count:
+        return None
+    keys = [(without_parentheses(key.this), bool(key.args.get("desc"))) for key in window.args["order"].expressions]
+    return _Choice(window.args.get("partition_by") or [], keys, count)
 
 
-def _puts_newest_first(order: Sequence[exp.Ordered], table: Table, select: exp.Select | None) -> bool:
-    """True if the order has only keys before the descending time. With `select`, it may name selected columns."""
-    for number, ordered in enumerate(order, 1):
-        value = sort_key(ordered.this, select) if select else without_parentheses(ordered.this)
-        name = table.column_named(value.name) if isinstance(value, exp.Column) else None
-        if table.is_time(name):
-            # Rows of one microsecond have the same `time`, so further columns would choose among them.
-            has_ties = name == TIME and table.precision is Precision.NS and number < len(order)
-            return bool(ordered.args.get("desc")) and not has_ties
-        if not _is_key(value, table):
-            return False
-    return False
-
-
-def _is_key(node: exp.Expr | None, table: Table) -> bool:
-    return node is not None and is_about_keys(node, table)
-
-
-def _is_one(node: exp.Expr) -> bool:
-    node = node.this if isinstance(node, exp.Cast) else node
-    return isinstance(node, exp.Literal) and node.name == "1"
+def _greatest_number(window: exp.Window, use: TableUse) -> int | None:
+    """The greatest row number that the outer query accepts."""
+    outer = use_of(use.select)
+    if outer is None:
+        return None
+    for condition in requirements_of(outer, use.bindings).conditions:
+        comparison = comparison_in(condition)
+        if comparison is None or not isinstance(comparison.subject, exp.Column):
+            continue
+        output = use.bindings.output(outer, comparison.subject.name)
+        numbers = [number for constant in comparison.constants if (number := number_in(constant)) is not None]
+        is_bounded = comparison.operators[-1] in (CompareOp.EQ, CompareOp.LT, CompareOp.LTEQ)
+        if output is not None and output.item is window and is_bounded and len(numbers) == len(comparison.constants):
+            return max(numbers) - (comparison.operators[-1] is CompareOp.LT)
+    return None

@@ -43,8 +43,8 @@ def selection_of(
             if count_tests(selection.condition + tests) <= SCAN_MAX_TESTS:
                 selection = replace(selection, condition=selection.condition + tests)
                 applied.append(condition)
-        elif comparison:
-            selection = selection.within(possible_times(comparison, table, statement))
+        else:
+            selection = selection.within_any(possible_times(condition, table, statement))
     if on_keys and (devices := _devices_with(on_keys, table, statement)) is not None:
         selection = _of_devices(selection, devices)
         applied += on_keys

@@ -1,4 +1,4 @@
-"""Turns a condition on the time into a range of time."""
+"""Says which times a condition allows."""
 
 import re
 from collections.abc import Sequence
@@ -8,19 +8,30 @@ from operator import and_
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import is_untyped, plain_type
+from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import plain_type
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import TIMESTAMPTZ
-from iotdb_cluster.apps.standard_sql.engine.pushdown.buckets import bucket_in, is_epoch_of_time
-from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import Comparison
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import (
+    NEGATED,
+    Comparison,
+    compared,
+    comparison_in,
+    sides_of,
+)
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, is_constant
+from iotdb_cluster.apps.standard_sql.engine.pushdown.normal_form import truth_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.time_search import search_times
+from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
-from iotdb_cluster.apps.standard_sql.engine.templates import call, cast
-from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US, TimeRange
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.times import HOUR_US, SECOND_US, TimeRange, TimeRanges, union_of
 from iotdb_cluster.types.filters import CompareOp
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _NO_TIMES = TimeRange(1, 0)
+_ALL_TIMES: TimeRanges = (TimeRange(),)
+_CONSTANTS_MAX_COUNT = 8
+"""Each constant of a comparison may cost a search."""
 
 _PLAIN_INSTANT = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,6})?(Z|[-+](0\d|1[0-4])(:[0-5]\d)?)", re.ASCII)
 """Dashboards and drivers write times in this form. It means the same to Python, DuckDB and PostgreSQL."""
@@ -40,35 +51,73 @@ def exact_times(comparison: Comparison, table: Table, statement: Statement) -> T
     return micros and TimeRange.of_micros(micros, table.precision)
 
 
-def possible_times(comparison: Comparison, table: Table, statement: Statement) -> TimeRange:
-    """A range outside of which a comparison such as `time::date = '2024-03-05'` cannot hold."""
-    subject, constants = comparison.subject, comparison.constants
-    if column_in(subject, table) == TIME:
-        before_us = after_us = 0
-    elif is_epoch_of_time(subject, table):
-        constants = [call("to_timestamp", cast(each.copy(), "DOUBLE")) for each in constants]
-        # A constant of the type real has steps of some minutes.
-        before_us = after_us = 300 * SECOND_US
-    elif (bucket := bucket_in(subject, table, statement)) is not None and bucket.is_time:
-        assert bucket.span_us is not None
-        if isinstance(subject, exp.Cast | exp.Date):
-            constants = [cast(each.copy(), "DATE") if is_untyped(each) else each for each in constants]
-        # If midnight comes twice, the value of a day may be the second one.
-        before_us = DAY_US if bucket.windows.depend_on_zone and bucket.span_us >= DAY_US else 0
-        after_us = bucket.span_us - 1
-    else:
+def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, is_negated: bool = False) -> TimeRanges:
+    """Ranges outside of which a condition cannot be true, or with `is_negated` cannot be false."""
+    condition = without_parentheses(condition)
+    if isinstance(condition, exp.Not):
+        return possible_times(condition.this, table, statement, is_negated=not is_negated)
+    if is_constant(condition):
+        return [] if truth_of(exp.not_(condition) if is_negated else condition, statement) is False else _ALL_TIMES
+    if not any(table.is_time(column_in(each, table)) for each in condition.find_all(exp.Column)):
+        return _ALL_TIMES
+    if isinstance(condition, exp.And | exp.Or):
+        parts = [possible_times(part, table, statement, is_negated=is_negated) for part in condition.flatten()]
+        return _combined(parts, is_choice=isinstance(condition, exp.Or) != is_negated)
+    comparison = comparison_in(condition if is_negated else _of_first_columns(condition))
+    if comparison is None:
+        return _ALL_TIMES
+    operators = [NEGATED[operator] if is_negated else operator for operator in comparison.operators]
+    if len(operators) > _CONSTANTS_MAX_COUNT:
+        return _ALL_TIMES if is_negated else _between_extremes(comparison, table, statement)
+    parts = [
+        [_times_of(Comparison(comparison.subject, [operator], [constant]), table, statement)]
+        for operator, constant in zip(operators, comparison.constants, strict=True)
+    ]
+    return _combined(parts, is_choice=comparison.is_choice != is_negated)
+
+
+def _combined(parts: Sequence[TimeRanges], *, is_choice: bool) -> TimeRanges:
+    if is_choice:
+        return union_of([times for part in parts for times in part])
+    common = _ALL_TIMES
+    for part in parts:
+        common = union_of([first & second for first in common for second in part])
+    return common
+
+
+def _of_first_columns(condition: exp.Expr) -> exp.Expr:
+    """`(time, id) > (a, b)` implies `time >= a`. Tools page through a table in this way."""
+    for left, operator, right in sides_of(condition):
+        if isinstance(left, exp.Tuple) and isinstance(right, exp.Tuple) and left.expressions and right.expressions:
+            including = {CompareOp.GT: CompareOp.GTEQ, CompareOp.LT: CompareOp.LTEQ}.get(operator, operator)
+            return compared(left.expressions[0], including, right.expressions[0])
+    return condition
+
+
+def _between_extremes(choice: Comparison, table: Table, statement: Statement) -> TimeRanges:
+    """A long list after IN gives one range."""
+    micros = _micros_of(choice.constants, statement) if column_in(choice.subject, table) == TIME else None
+    return _ALL_TIMES if micros is None else [TimeRange.of_micros(TimeRange(min(micros), max(micros)), table.precision)]
+
+
+def _times_of(comparison: Comparison, table: Table, statement: Statement) -> TimeRange:
+    """For a comparison with one constant."""
+    if (exact := exact_times(comparison, table, statement)) is not None:
+        return exact
+    subject, (operator,), (constant,), _ = comparison
+    trend = None if operator is CompareOp.NEQ else trend_of(subject, table, statement)
+    if trend is None:
         return TimeRange()
-    values = _range_of(comparison, _micros_of(constants, statement)) or TimeRange()
-    first = values.first - before_us if values.has_first else values.first
-    last = values.last + after_us if values.has_last else values.last
-    return TimeRange.of_micros(TimeRange(first, last), table.precision)
+    micros = TimeRange()
+    for bound in (CompareOp.GTEQ, CompareOp.LTEQ) if operator is CompareOp.EQ else (operator,):
+        holds_late = (bound in (CompareOp.GT, CompareOp.GTEQ)) != trend.is_falling
+        micros &= search_times(compared(subject, bound, constant), trend, statement, holds_late=holds_late)
+    return TimeRange.of_micros(micros, table.precision)
 
 
 def _range_of(comparison: Comparison, numbers: Sequence[int] | None) -> TimeRange | None:
     if numbers is None:
         return None
-    if comparison.is_choice:
-        return TimeRange(min(numbers), max(numbers))
     return reduce(and_, map(_compared, comparison.operators, numbers), TimeRange())
 
 

@@ -9,7 +9,7 @@ import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import name_of
-from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import Comparison, comparison_in
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import NEGATED, Comparison, comparison_in
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Field, Table
@@ -18,16 +18,6 @@ from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTe
 from iotdb_cluster.types.filters import CompareOp
 
 Constant = bool | int | float | bytes
-
-_NEGATED = {
-    CompareOp.EQ: CompareOp.NEQ,
-    CompareOp.NEQ: CompareOp.EQ,
-    CompareOp.GT: CompareOp.LTEQ,
-    CompareOp.GTEQ: CompareOp.LT,
-    CompareOp.LT: CompareOp.GTEQ,
-    CompareOp.LTEQ: CompareOp.GT,
-}
-"""These also hold for NaN, which is greater than every number."""
 
 _SHORT_NUMBER = re.compile(r"(?=.{1,15}\Z)[0-9]+(\.[0-9]+)?")
 """DuckDB converts these to a double without a second rounding."""
@@ -102,7 +92,7 @@ def _of_comparison(comparison: Comparison, table: Table, statement: Statement, *
         constant = _constant_for(value, operator, field)
         if constant is None:
             return None
-        tests.append(MeasurementTest(field.measurement, _NEGATED[operator] if is_negated else operator, constant))
+        tests.append(MeasurementTest(field.measurement, NEGATED[operator] if is_negated else operator, constant))
     return (tuple(tests),) if comparison.is_choice != is_negated else tuple((test,) for test in tests)
 
 

@@ -1,4 +1,4 @@
-"""Stops a scan when it has the newest or the oldest windows of time that a query needs."""
+"""Stops a scan when it has the newest or the oldest rows or windows that a query needs."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
@@ -9,7 +9,9 @@ from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.times import TimeRange
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
-from iotdb_cluster.types.devices import RowLimit
+from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
+
+NEWEST_ROW = RowLimit(1, is_newest=True)
 
 _GROWTH = 4
 """While windows are missing, each range of time is so many times as long as the one before."""
@@ -56,6 +58,33 @@ def blocks_within(
         missing_count -= len(windows)
         selection = selection.within(rest)
         length *= _GROWTH
+
+
+def parts_with_enough_rows(limit: RowLimit, selection: Selection, reader: NodeReader) -> Iterator[Selection]:
+    """Divide the devices into parts whose ranges of time include `limit.count` rows at one end of each device.
+
+    The nodes limit the rows of all devices together. So the times of these rows show which devices have enough of
+    them. The others have stopped earlier or write less often, and are asked again, half of them at a time.
+    """
+    pending = [selection.devices]
+    while pending:
+        part = replace(selection, devices=pending.pop())
+        wanted_count = 2 * limit.count * len(part.devices)
+        if wanted_count > SCAN_MAX_LIMIT:
+            yield part
+            continue
+        counts = np.zeros(len(part.devices), np.int64)
+        edges = []
+        for block in reader.rows(replace(part.request(), limit=replace(limit, count=wanted_count))):
+            np.add.at(counts, block.positions, block.counts)
+            edges += [int(block.times.min()), int(block.times.max())]
+        if counts.sum() < wanted_count:
+            yield part
+            continue
+        has_enough = counts >= limit.count
+        times = TimeRange(first=min(edges)) if limit.is_newest else TimeRange(last=max(edges))
+        yield replace(part, devices=part.devices[has_enough]).within(times)
+        pending += [half for half in np.array_split(part.devices[~has_enough], 2) if len(half)]
 
 
 def describe_limit(limit: RowLimit | WindowLimit | None) -> str:

@@ -113,11 +113,12 @@ class PartialScan:
         return pa.schema([(TIME, TIMESTAMPTZ), *columns] if self.windows.width_us or not columns else columns)
 
     def batches(self, reader: NodeReader) -> Iterator[pa.RecordBatch]:
-        for block in blocks_within(self.limit, self.selection, reader, partial(self._blocks, reader)):
-            columns = BlockColumns(block, self.selection)
-            values = {each.name: each.values_in(columns) for each in self.partials}
-            values |= {name: columns.named(name) for name in self.schema.names if name not in values}
-            yield from columns.batches(self.schema, values)
+        for part in self.selection.parts():
+            for block in blocks_within(self.limit, part, reader, partial(self._blocks, reader)):
+                columns = BlockColumns(block, part)
+                values = {each.name: each.values_in(columns) for each in self.partials}
+                values |= {name: columns.named(name) for name in self.schema.names if name not in values}
+                yield from columns.batches(self.schema, values)
 
     def describe(self) -> str:
         text = f"Aggregates of {self.selection.describe()}"

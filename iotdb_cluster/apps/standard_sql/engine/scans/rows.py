@@ -8,7 +8,13 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.scans.block_columns import KEY_TYPE, BlockColumns
-from iotdb_cluster.apps.standard_sql.engine.scans.limits import WindowLimit, blocks_within, describe_limit
+from iotdb_cluster.apps.standard_sql.engine.scans.limits import (
+    NEWEST_ROW,
+    WindowLimit,
+    blocks_within,
+    describe_limit,
+    parts_with_enough_rows,
+)
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.types.devices import RowChoice, RowLimit
@@ -16,12 +22,13 @@ from iotdb_cluster.types.devices import RowChoice, RowLimit
 
 @dataclass(frozen=True)
 class RowScan:
-    """The selected rows, or the newest of them for each device. `columns` are in the order of the table."""
+    """The selected rows, or those at one end. `columns` are in the order of the table."""
 
     selection: Selection
     columns: Sequence[str]
-    only_newest: bool = False
     limit: RowLimit | WindowLimit | None = None
+    device_limit: RowLimit | None = None
+    """Only so many rows of each device are needed."""
 
     @cached_property
     def schema(self) -> pa.Schema:
@@ -32,18 +39,31 @@ class RowScan:
 
     def batches(self, reader: NodeReader) -> Iterator[pa.RecordBatch]:
         windows = self.limit if isinstance(self.limit, WindowLimit) else None
-        for block in blocks_within(windows, self.selection, reader, partial(self._blocks, reader)):
-            columns = BlockColumns(block, self.selection)
-            yield from columns.batches(self.schema, {name: columns.named(name) for name in self.columns})
+        for part in self._parts(reader):
+            for block in blocks_within(windows, part, reader, partial(self._blocks, reader)):
+                columns = BlockColumns(block, part)
+                yield from columns.batches(self.schema, {name: columns.named(name) for name in self.columns})
 
     def describe(self) -> str:
-        what = "Newest rows" if self.only_newest else "Rows"
-        return f"{what} of {self.selection.describe()}{describe_limit(self.limit)}; columns: {', '.join(self.columns)}"
+        what = "Rows"
+        limit = describe_limit(self.limit)
+        if self.device_limit == NEWEST_ROW:
+            what = "Newest rows"
+        elif self.device_limit is not None:
+            limit = f"{describe_limit(self.device_limit)} of each device"
+        return f"{what} of {self.selection.describe()}{limit}; columns: {', '.join(self.columns)}"
+
+    def _parts(self, reader: NodeReader) -> Iterator[Selection]:
+        for part in self.selection.parts():
+            if self.device_limit is None or self.device_limit == NEWEST_ROW:
+                yield part
+            else:
+                yield from parts_with_enough_rows(self.device_limit, part, reader)
 
     def _blocks(self, reader: NodeReader, selection: Selection) -> Iterator[DeviceBlock]:
         fields = selection.table.fields
         request = selection.request(frozenset(fields[name].measurement for name in self.columns if name in fields))
-        if self.only_newest:
+        if self.device_limit == NEWEST_ROW:
             request = replace(request, rows=RowChoice.NEWEST)
         if isinstance(self.limit, RowLimit):
             request = replace(request, limit=self.limit)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import numpy as np
 import pyarrow as pa
@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.times import TimeRange
+from iotdb_cluster.apps.standard_sql.engine.times import TimeRange, TimeRanges
 from iotdb_cluster.types.devices import Condition, DeviceScan, MeasurementTest, RowChoice
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.paths import name_of
@@ -28,6 +28,13 @@ _SYMBOLS = {
 }
 
 
+class Piece(NamedTuple):
+    """A range of time, and the devices that are needed in it."""
+
+    times: TimeRange
+    devices: Positions
+
+
 @dataclass(frozen=True, slots=True)
 class Selection:
     """The rows of some devices in a range of time whose values meet a condition."""
@@ -36,6 +43,8 @@ class Selection:
     devices: Positions
     times: TimeRange
     condition: Condition = ()
+    pieces: tuple[Piece, ...] = ()
+    """If there are any, only their rows are needed. Their times ascend, and do not overlap."""
 
     @classmethod
     def of_all(cls, table: Table) -> "Selection":
@@ -43,6 +52,29 @@ class Selection:
 
     def within(self, times: TimeRange) -> "Selection":
         return replace(self, times=self.times & times)
+
+    def within_any(self, ranges: TimeRanges) -> "Selection":
+        if len(ranges) == 1:
+            return self.within(ranges[0])
+        return self.in_pieces([Piece(times, self.devices) for times in ranges])
+
+    def in_pieces(self, pieces: Sequence[Piece]) -> "Selection":
+        """Only the rows that also lie in one of these pieces."""
+        parts = [part._in(piece) for part in self.parts() for piece in pieces]
+        kept = tuple(Piece(part.times, part.devices) for part in parts if not part.is_empty)
+        if not kept:
+            return replace(self, times=TimeRange(1, 0), pieces=())
+        devices = np.unique(np.concatenate([piece.devices for piece in kept]))
+        times = TimeRange(kept[0].times.first, kept[-1].times.last)
+        return replace(self, devices=devices, times=times, pieces=kept if len(kept) > 1 else ())
+
+    def parts(self) -> list["Selection"]:
+        """A selection without pieces for each piece. A scan reads them one after the other."""
+        return [self._in(piece) for piece in self.pieces] or [self]
+
+    def _in(self, piece: Piece) -> "Selection":
+        devices = np.intersect1d(self.devices, piece.devices, assume_unique=True)
+        return replace(self, devices=devices, times=self.times & piece.times, pieces=())
 
     @property
     def is_empty(self) -> bool:
@@ -57,6 +89,8 @@ class Selection:
         table = self.table
         devices = f"{len(self.devices)} of {len(table.devices)}"
         text = f"{table.schema_name}.{table.name}; devices: {devices}; times: {self.times.describe()}"
+        if self.pieces:
+            text += f" in {len(self.pieces)} ranges"
         if self.condition:
             text += "; values: " + ", ".join(" or ".join(map(_described, tests)) for tests in self.condition)
         return text

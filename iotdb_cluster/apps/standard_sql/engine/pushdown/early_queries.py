@@ -1,0 +1,92 @@
+"""Runs a part of a query before the rest, so that its result can bound the scans.
+
+Such a part runs only once, and its rows take its place. If it ran again with the query, it could find a newer row whose
+partners the scans have left out. For the same reason, a WITH query that summarizes rows has one result for all readers.
+"""
+
+from typing import Protocol
+
+import pyarrow as pa
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_repeatable
+from iotdb_cluster.apps.standard_sql.engine.pushdown.with_queries import only_filters
+from iotdb_cluster.apps.standard_sql.engine.relations import cte_of, named_tables
+
+ROWS_MAX_COUNT = 100_000
+"""A part with more rows stays in the query."""
+
+
+class Runner(Protocol):
+    """The engine, as far as the pushdown needs it."""
+
+    def run(self, query: exp.Expr, most: int, *, keeps_types: bool) -> pa.Table | None:
+        """The rows of a query, which this may change.
+
+        None if it fails, or has more rows than `most`. Rows that are to replace their query need `keeps_types`.
+        """
+
+    def table_for(self, rows: pa.Table) -> exp.Table:
+        """A node by which the statement reads these rows."""
+
+
+def run_first(
+    query: exp.Expr, original: exp.Expr, most: int, runner: Runner, *, keeps_types: bool = False
+) -> pa.Table | None:
+    """Run a new query that has a copy of the part `original`, with the WITH queries that this part reads."""
+    needed = needed_ctes(original)
+    if needed is None:
+        return None
+    for cte in needed:
+        if _summarizes_tables(cte) and _is_read_outside(cte, [original, *needed]):
+            if not _replace_by_its_rows(cte, runner):
+                return None
+            return run_first(query, original, most, runner, keeps_types=keeps_types)
+    if needed:
+        if query.args.get("with_") or not isinstance(query, exp.Select):
+            return None
+        query.set("with_", exp.With(expressions=[cte.copy() for cte in needed]))
+    return runner.run(query, most, keeps_types=keeps_types)
+
+
+def needed_ctes(part: exp.Expr) -> list[exp.CTE] | None:
+    """The WITH queries of the statement that a part of it reads, in their order. None if they cannot run first."""
+    outermost = part.root().args.get("with_")
+    is_recursive = outermost is not None and outermost.recursive
+    needed: dict[int, exp.CTE] = {}
+    pending: list[exp.Expr] = [part]
+    while pending:
+        node = pending.pop()
+        # The part runs again if it has too many rows. And its rows would lose a collation.
+        if not is_repeatable(node) or node.find(exp.Collate) is not None:
+            return None
+        own = {id(cte) for cte in node.find_all(exp.CTE)}
+        for cte in filter(None, map(cte_of, node.find_all(exp.Table))):
+            if id(cte) in own:
+                continue
+            if cte.parent is not outermost or is_recursive:
+                return None
+            if (position := cte.index or 0) not in needed:
+                needed[position] = cte
+                pending.append(cte)
+    return [needed[position] for position in sorted(needed)]
+
+
+def _summarizes_tables(cte: exp.CTE) -> bool:
+    queries = [each.this for each in (cte, *(needed_ctes(cte) or ()))]
+    return any(map(named_tables, queries)) and not all(map(only_filters, queries))
+
+
+def _is_read_outside(cte: exp.CTE, parts: list[exp.Expr]) -> bool:
+    inside = {id(table) for part in parts for table in part.find_all(exp.Table)}
+    return any(id(table) not in inside and cte_of(table) is cte for table in cte.root().find_all(exp.Table))
+
+
+def _replace_by_its_rows(cte: exp.CTE, runner: Runner) -> bool:
+    # As a subquery, it gets distinct names for its columns.
+    query = exp.Select(expressions=[exp.Star()], from_=exp.From(this=exp.Subquery(this=cte.this.copy())))
+    rows = run_first(query, cte, ROWS_MAX_COUNT, runner, keeps_types=True)
+    if rows is None:
+        return False
+    cte.set("this", exp.select(exp.Star()).from_(runner.table_for(rows), copy=False))
+    return True

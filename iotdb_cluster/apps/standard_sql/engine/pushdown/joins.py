@@ -1,0 +1,79 @@
+"""What the joins of a SELECT do to the rows of one of its relations."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
+    conjuncts,
+    has_only,
+    joins_of,
+    where_of,
+)
+
+
+class Filter(NamedTuple):
+    """A condition that can drop the rows of a relation."""
+
+    condition: exp.Expr
+    must_reject_null: bool
+    """An outer join fills in nulls for a row that is not read. The condition counts only if it drops these, too."""
+
+
+def select_around(relation: exp.Expr) -> exp.Select | None:
+    """The SELECT that has a relation in its FROM, if we know all its joins."""
+    clause = relation.parent
+    select = clause.parent if isinstance(clause, exp.From | exp.Join) and clause.this is relation else None
+    if not isinstance(select, exp.Select) or select.args.get("laterals"):
+        return None
+    return select if all(map(_is_known, joins_of(select))) else None
+
+
+def _is_known(join: exp.Join) -> bool:
+    return (
+        has_only(join, "this", "on", "using", "side", "kind", "method")
+        and join.kind in ("", "INNER", "OUTER", "CROSS")
+        and (join.method in ("", "NATURAL") or (join.method == "ASOF" and join.side in ("", "LEFT")))
+    )
+
+
+def keeps_right_rows(select: exp.Select) -> bool:
+    return any(join.side in ("RIGHT", "FULL") for join in joins_of(select))
+
+
+def is_optional(relation: exp.Expr) -> bool:
+    """True if an outer join may fill the columns of a relation with nulls."""
+    select = select_around(relation)
+    return select is None or keeps_right_rows(select) or _own_side(relation) == "LEFT"
+
+
+def is_nearest_partner(relation: exp.Expr) -> bool:
+    """An ASOF join chooses the nearest row of this relation. Without that row, it would choose another one."""
+    return isinstance(relation.parent, exp.Join) and relation.parent.method == "ASOF"
+
+
+def binding_joins(relation: exp.Expr, select: exp.Select) -> list[exp.Join]:
+    """The joins that drop a row of the relation if it finds no partner."""
+    if keeps_right_rows(select):
+        return []
+    if is_nearest_partner(relation):
+        return [join for join in joins_of(select) if join is relation.parent]
+    return [join for join in joins_of(select) if join is relation.parent or not join.side]
+
+
+def filters_in(select: exp.Select, relation: exp.Expr) -> Iterator[Filter]:
+    """The conditions of WHERE and ON that a row of a relation must pass, together with some rows of the others."""
+    may_be_null = is_optional(relation)
+    if not is_nearest_partner(relation):
+        for condition in where_of(select):
+            yield Filter(condition, may_be_null)
+    for join in binding_joins(relation, select):
+        for condition in conjuncts(join.args.get("on")):
+            # The one inequality of an ASOF join chooses the nearest row, and the join cannot do without it.
+            if join.method != "ASOF" or isinstance(condition, exp.EQ):
+                yield Filter(condition, may_be_null and join is not relation.parent)
+
+
+def _own_side(relation: exp.Expr) -> str:
+    return relation.parent.side if isinstance(relation.parent, exp.Join) else ""

@@ -1,0 +1,316 @@
+"""Merges a subquery that only joins, filters and computes columns into the SELECT that reads it.
+
+BI tools wrap each table in this way, and people keep their parameters in a SELECT without FROM.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, Output, name_of, qualifier_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
+    conjuncts,
+    has_only,
+    has_plain_groups,
+    is_plain_star,
+    is_repeatable,
+    is_scalar,
+    is_sort_key,
+    joins_of,
+    qualified,
+    relations_of,
+    set_on,
+    set_where,
+    using_names,
+    where_of,
+)
+from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_optional, keeps_right_rows, select_around
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, without_parentheses
+
+_COPIED_NODES_MAX_COUNT = 60
+"""Each further use of a computed column gets a copy of its expression. Nested subqueries would multiply them."""
+
+_WITHOUT_NAMES = (exp.Columns, exp.PositionalColumn, exp.Pivot, exp.Lambda, exp.Comprehension)
+
+
+class _Use(NamedTuple):
+    """A column in the tree, and the relation that it belongs to."""
+
+    column: exp.Column
+    relation: exp.Expr
+
+
+def merge_subqueries(tree: exp.Expr, bindings: Bindings) -> None:
+    """Inner subqueries come first, so a chain of them ends as one SELECT."""
+    for subquery in reversed(list(tree.find_all(exp.Subquery))):
+        outer = select_around(subquery)
+        if outer is not None and has_only(subquery, "this", "alias") and isinstance(subquery.this, exp.Select):
+            _Merge(subquery, outer, bindings).run_if_safe()
+
+
+class _Merge:
+    def __init__(self, subquery: exp.Subquery, outer: exp.Select, bindings: Bindings) -> None:
+        self._subquery = subquery
+        self._inner: exp.Select = subquery.this
+        self._outer = outer
+        self._bindings = bindings
+        self._relations = relations_of(self._inner)
+
+    def run_if_safe(self) -> None:
+        if not (self._is_plain_query() and self._fits_its_place()):
+            return
+        outputs = self._bindings.outputs(self._subquery)
+        if outputs is None or len({output.name.lower() for output in outputs}) < len(outputs):
+            return
+        by_name = {output.name.lower(): output for output in outputs}
+        inner_uses = self._inner_uses()
+        outer_uses = self._outer_uses()
+        if inner_uses is None or outer_uses is None or not self._can_substitute(by_name, outer_uses):
+            return
+
+        # Nothing has changed so far. The moved relations get new names, which no other column can mean.
+        for relation in self._relations:
+            _rename(relation, self._bindings.new_name(name_of(relation)))
+        for column, relation in [*inner_uses, *outer_uses]:
+            if relation is self._subquery:
+                _replace(column, by_name[column.name.lower()])
+            else:
+                column.set("table", exp.to_identifier(qualifier_of(relation), quoted=True))
+                column.set("db", None)
+                column.set("catalog", None)
+        self._outer.set(
+            "expressions", [part for item in self._outer.expressions for part in self._expanded(item, outputs)]
+        )
+        self._move_relations()
+
+    # -- whether the merge is safe
+
+    def _is_plain_query(self) -> bool:
+        inner = self._inner
+        if not has_only(inner, "expressions", "from_", "joins", "where") or not all(map(is_scalar, inner.expressions)):
+            return False
+        if not is_repeatable(inner) or keeps_right_rows(inner) or _joins_by_name(inner):
+            return False
+        return all(select_around(relation) is inner and _can_rename(relation) for relation in self._relations)
+
+    def _fits_its_place(self) -> bool:
+        outer = self._outer
+        joins = joins_of(outer)
+        if _joins_by_name(outer) or keeps_right_rows(outer) or not has_plain_groups(outer):
+            return False
+        if outer.find(*_WITHOUT_NAMES) is not None or not all(map(self._can_expand, outer.find_all(exp.Star))):
+            return False
+        is_first = isinstance(self._subquery.parent, exp.From)
+        if not self._relations:
+            # The next relation takes its place, so that one must not be optional. With WHERE, it may have no row.
+            neighbour = joins[0].this if is_first and joins else self._subquery
+            return bool(joins) and not is_optional(neighbour) and not isinstance(neighbour, exp.Lateral)
+        if is_optional(self._subquery):
+            # For a row without a partner, a computed column is null, whatever its expression would give.
+            has_only_columns = all(
+                isinstance(item.unalias(), exp.Column | exp.Star) for item in self._inner.expressions
+            )
+            return len(self._relations) == 1 and has_only_columns
+        return is_first or len(self._relations) == 1
+
+    def _can_expand(self, star: exp.Expr) -> bool:
+        item = star.parent if isinstance(star.parent, exp.Column) else star
+        assert item is not None
+        if item is not star and item.text("table").lower() != name_of(self._subquery):
+            return True
+        if item.parent is not self._outer:
+            return item is star
+        names = [name_of(relation) for relation in relations_of(self._outer) if relation is not self._subquery]
+        return is_plain_star(item) and all(names) and len(set(names)) == len(names)
+
+    def _inner_uses(self) -> list[_Use] | None:
+        """The columns of the subquery's own relations. None if it names anything outside of it."""
+        inside = {id(node) for node in self._inner.walk()}
+        uses = []
+        for column in self._inner.find_all(exp.Column):
+            if column.is_star and column.parent is self._inner:
+                continue
+            relation = self._bindings.relation_of(column)
+            if relation is None or id(relation) not in inside:
+                return None
+            if any(relation is own for own in self._relations):
+                uses.append(_Use(column, relation))
+        return uses
+
+    def _outer_uses(self) -> list[_Use] | None:
+        """The uses of the subquery's columns, and the bare names that its hidden columns would capture."""
+        uses = []
+        for column in self._outer_columns():
+            relation = self._bindings.relation_of(column)
+            if relation is self._subquery:
+                uses.append(_Use(column, relation))
+            elif relation is None:
+                if self._may_change_meaning(column):
+                    return None
+            elif not column.table and self._is_hidden(column.name):
+                if not self._can_qualify(column, relation):
+                    return None
+                uses.append(_Use(column, relation))
+        return uses
+
+    def _outer_columns(self) -> Iterator[exp.Column]:
+        for node in self._outer.walk(prune=lambda part: part is self._subquery):
+            if isinstance(node, exp.Column) and not node.is_star:
+                yield node
+
+    def _may_change_meaning(self, column: exp.Column) -> bool:
+        """For a name that belongs to no relation for certain."""
+        if is_sort_key(column) and not column.table and column.name.lower() in _selected_names(column):
+            return False
+        names = [part.name for part in column.parts]
+        is_own_name = name_of(self._subquery) in map(str.lower, names)
+        return is_own_name or any(
+            self._is_hidden(name) or self._bindings.has_column(self._subquery, name) for name in names
+        )
+
+    def _is_hidden(self, name: str) -> bool:
+        return any(self._bindings.has_column(relation, name) is not False for relation in self._relations)
+
+    def _can_qualify(self, column: exp.Column, relation: exp.Expr) -> bool:
+        """A nearer relation may have the same name."""
+        trial = qualified(qualifier_of(relation), column.name)
+        trial.parent, trial.arg_key = column.parent, column.arg_key
+        return bool(name_of(relation)) and self._bindings.relation_of(trial) is relation
+
+    def _can_substitute(self, outputs: dict[str, Output], uses: list[_Use]) -> bool:
+        if any(output.item is not None and _with_own_type(output.item) is None for output in outputs.values()):
+            return False
+        if self._subquery.alias_column_names and any(item.is_star for item in self._inner.expressions):
+            return False
+        copied_count = 0
+        used: set[int] = set()
+        for column, relation in uses:
+            item = outputs[column.name.lower()].item if relation is self._subquery else None
+            if item is None or isinstance(without_parentheses(item), exp.Column):
+                continue
+            # DuckDB finds a grouped column in a subquery, but no grouped expression. And an aggregate belongs to the
+            # query of its columns.
+            is_nested = column.parent_select is not self._outer
+            if is_nested and (self._outer.args.get("group") or column.find_ancestor(exp.AggFunc, exp.Filter)):
+                return False
+            if id(item) in used:
+                copied_count += sum(1 for _ in item.walk())
+            used.add(id(item))
+        return copied_count <= _COPIED_NODES_MAX_COUNT
+
+    # -- the changes
+
+    def _expanded(self, item: exp.Expr, outputs: list[Output]) -> Iterator[exp.Expr]:
+        """A star over the subquery becomes the subquery's own items."""
+        qualifier = item.text("table").lower()
+        if not is_plain_star(item) or qualifier not in ("", name_of(self._subquery)):
+            yield item
+            return
+        for relation in [self._subquery] if qualifier else relations_of(self._outer):
+            if relation is not self._subquery:
+                yield _star_of(relation)
+                continue
+            passed: exp.Expr | None = None
+            for output in outputs:
+                if output.relation is None:
+                    yield _named_value(output)
+                elif output.relation is not passed:
+                    yield _star_of(output.relation)
+                passed = output.relation
+
+    def _move_relations(self) -> None:
+        outer = self._outer
+        clause = self._subquery.parent
+        assert clause is not None
+        conditions = where_of(self._inner)
+        if not self._relations:
+            conditions += _drop_relation(clause, outer)
+        elif is_optional(self._subquery):
+            set_on(clause, [*conjuncts(clause.args.get("on")), *conditions])
+            conditions = []
+        if self._relations:
+            clause.set("this", self._relations[0])
+            outer.set("joins", [*map(_without_comma, joins_of(self._inner)), *joins_of(outer)] or None)
+        set_where(outer, [*conditions, *where_of(outer)])
+
+
+def _joins_by_name(select: exp.Select) -> bool:
+    """USING and NATURAL depend on the names of the columns, and ASOF on which rows it gets."""
+    return any(join.method or using_names(join) for join in joins_of(select))
+
+
+def _can_rename(relation: exp.Expr) -> bool:
+    """The alias of a function also names its column."""
+    is_name = isinstance(relation, exp.Table) and isinstance(relation.this, exp.Identifier)
+    is_query = isinstance(relation, exp.Subquery) and isinstance(relation.this, exp.Query)
+    return ((is_name or is_query) and not relation.args.get("joins")) or bool(relation.alias_column_names)
+
+
+def _rename(relation: exp.Expr, name: str) -> None:
+    alias = relation.args.get("alias") or exp.TableAlias()
+    alias.set("this", exp.to_identifier(name, quoted=True))
+    relation.set("alias", alias)
+
+
+def _selected_names(column: exp.Column) -> list[str]:
+    select = column.parent_select
+    return [] if select is None else [item.alias_or_name.lower() for item in select.expressions]
+
+
+def _with_own_type(item: exp.Expr) -> exp.Expr | None:
+    """A copy that keeps its type in any place. A plain constant would take another one, or stand for a position."""
+    value = without_parentheses(item)
+    if value.is_string:
+        return cast(value.copy(), "TEXT")
+    if isinstance(value, exp.Literal) and value.is_int and len(value.name) < 10:
+        return cast(value.copy(), "INTEGER")
+    number = without_parentheses(value.this) if isinstance(value, exp.Neg) else value
+    if isinstance(number, exp.Literal | exp.Null | exp.Boolean | exp.RawString | exp.ByteString):
+        return None
+    return value.copy() if isinstance(value, exp.Column) else exp.Paren(this=value.copy())
+
+
+def _value_of(output: Output) -> exp.Expr:
+    if output.relation is not None:
+        return qualified(qualifier_of(output.relation), output.origin)
+    assert output.item is not None
+    value = _with_own_type(output.item)
+    assert value is not None
+    return value
+
+
+def _named_value(output: Output) -> exp.Expr:
+    """A plain column needs no alias. Without one, its result has the name as its table lists it."""
+    value = _value_of(output)
+    has_alias = output.item is not None and isinstance(output.item.parent, exp.Alias)
+    if isinstance(value, exp.Column) and value.name == output.name and not has_alias:
+        return value
+    return exp.Alias(this=value, alias=exp.to_identifier(output.name, quoted=True))
+
+
+def _replace(column: exp.Column, output: Output) -> None:
+    is_item = isinstance(column.parent, exp.Select) and column.arg_key == "expressions"
+    column.replace(_named_value(output) if is_item else _value_of(output))
+
+
+def _star_of(relation: exp.Expr) -> exp.Expr:
+    return exp.Column(this=exp.Star(), table=exp.to_identifier(qualifier_of(relation), quoted=True))
+
+
+def _without_comma(join: exp.Join) -> exp.Join:
+    """A comma binds less than the joins that will follow it."""
+    if has_only(join, "this"):
+        join.set("kind", "CROSS")
+    return join
+
+
+def _drop_relation(clause: exp.Expr, select: exp.Select) -> list[exp.Expr]:
+    """Take a relation out of an inner join, and return the conditions of that join."""
+    join = joins_of(select)[0] if isinstance(clause, exp.From) else clause
+    join.pop()
+    if join is not clause:
+        clause.set("this", join.this)
+    if not joins_of(select):
+        select.set("joins", None)
+    return conjuncts(join.args.get("on"))

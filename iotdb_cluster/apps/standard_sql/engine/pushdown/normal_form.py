@@ -1,0 +1,87 @@
+"""Brings a query into one form, so that the other rules need to know only one spelling of each thing."""
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import rejects_null
+from iotdb_cluster.apps.standard_sql.engine.pushdown.correlations import join_correlated_bounds
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
+    conjuncts,
+    is_constant,
+    is_plain_star,
+    is_scalar,
+    joins_of,
+    set_where,
+    where_of,
+)
+from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import keeps_right_rows
+from iotdb_cluster.apps.standard_sql.engine.pushdown.merging import merge_subqueries
+from iotdb_cluster.apps.standard_sql.engine.pushdown.with_queries import inline_with_queries
+from iotdb_cluster.apps.standard_sql.engine.statement import Statement
+from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
+
+
+def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
+    """Change the tree in place. Its result stays the same."""
+    inline_with_queries(tree, bindings)
+    for select in list(tree.find_all(exp.Select)):
+        _drop_star_of_exists(select)
+        _drop_needless_outer_joins(select, bindings)
+    merge_subqueries(tree, bindings)
+    for select in list(tree.find_all(exp.Select)):
+        _fold_constant_conditions(select, statement)
+        join_correlated_bounds(select, bindings)
+
+
+def truth_of(constant: exp.Expr, statement: Statement) -> bool | None:
+    """Whether a constant condition keeps a row. None if it is no condition, or fails."""
+    match statement.evaluate_once(exp.Select(expressions=[constant.copy()])):
+        case [(bool(truth),)]:
+            return truth
+        case [(None,)]:
+            return False
+    return None
+
+
+def _drop_star_of_exists(select: exp.Select) -> None:
+    """EXISTS needs none of the columns."""
+    is_only_star = len(select.expressions) == 1 and is_plain_star(select.expressions[0])
+    has_other_use = any(select.args.get(clause) for clause in ("distinct", "group", "order"))
+    if isinstance(select.parent, exp.Exists) and is_only_star and not has_other_use:
+        select.set("expressions", [exp.alias_(exp.Literal.number(1), "one")])
+
+
+def _drop_needless_outer_joins(select: exp.Select, bindings: Bindings) -> None:
+    """If WHERE drops the nulls that a LEFT JOIN fills in, that join is an inner one."""
+    joins = [join for join in joins_of(select) if join.side == "LEFT" and not join.method]
+    if not joins or keeps_right_rows(select):
+        return
+    conditions = [condition for condition in where_of(select) if is_scalar(condition) and rejects_null(condition)]
+    required = [bindings.only_relation_of(condition) for condition in conditions]
+    for join in joins:
+        if any(relation is join.this for relation in required):
+            join.set("side", None)
+            join.set("kind", None)
+
+
+def _fold_constant_conditions(select: exp.Select, statement: Statement) -> None:
+    """Tools write `1 = 1` or `$1 IS NULL OR time > $1` for a filter that may be unset."""
+    conditions = where_of(select)
+    if any(is_constant(condition) or isinstance(condition, exp.Or) for condition in conditions):
+        set_where(select, [part for condition in conditions for part in _folded(condition, statement)])
+
+
+def _folded(condition: exp.Expr, statement: Statement) -> list[exp.Expr]:
+    """The conditions that together mean the same. One that always holds gives none."""
+    choices = list(condition.flatten(unnest=False)) if isinstance(condition, exp.Or) else [condition]
+    remaining = []
+    for choice in choices:
+        constants = [part for part in conjuncts(choice) if is_constant(part)]
+        truths = [truth_of(constant, statement) for constant in constants]
+        if len(truths) == len(conjuncts(choice)) and all(truths):
+            return []
+        if False not in truths:
+            remaining.append(choice)
+    if len(remaining) != 1 or len(choices) == 1:
+        return [condition]
+    return [folded for part in conjuncts(without_parentheses(remaining[0])) for folded in _folded(part, statement)]

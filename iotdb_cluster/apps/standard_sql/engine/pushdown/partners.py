@@ -1,0 +1,244 @@
+"""Leaves out the rows of a table that find no partner in a join, or in an outer query.
+
+In `alarm a JOIN pump p ON p.id = a.id AND p.time BETWEEN a.time - interval '5 min' AND a.time`, only some minutes of
+some pumps count. The small side runs first, and its rows tell which. If the partner is a large table, its list of
+devices and its own range of time still bound the scan.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, qualifier_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import compared
+from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import Link, requirements_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.early_queries import ROWS_MAX_COUNT, Runner, needed_ctes, run_first
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, is_about_keys, unqualified
+from iotdb_cluster.apps.standard_sql.engine.pushdown.partner_rows import bounded_by_rows, values_for
+from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse, needed_columns
+from iotdb_cluster.apps.standard_sql.engine.pushdown.time_bounds import possible_times
+from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
+from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
+from iotdb_cluster.apps.standard_sql.engine.statement import Statement
+from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
+from iotdb_cluster.apps.standard_sql.engine.templates import call, column
+from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
+from iotdb_cluster.types.filters import CompareOp
+
+TABLE_ROWS_MAX_COUNT = 10_000
+"""Nothing tells the size of a table beforehand. So this many of its rows may be read in vain."""
+
+_RUNS_MAX_COUNT = 8
+"""A statement tries no more partners. Each may have partners of its own."""
+
+Selections = Mapping[int, Selection]
+"""By the `id` of a table's node."""
+
+
+def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, runner: Runner) -> None:
+    """Replace each partner that has few rows, and that could bound a table, by these rows."""
+    tried: list[exp.Expr] = []
+    while len(tried) < _RUNS_MAX_COUNT:
+        untried = [each for each in _promising(tree, bindings, statement) if not any(each is old for old in tried)]
+        if not untried:
+            return
+        partner = min(untried, key=lambda relation: _likely_size(relation, bindings))
+        tried.append(partner)
+        _replace_by_its_rows(partner, bindings, runner)
+
+
+def with_partners(
+    selection: Selection, links: Sequence[Link], selections: Selections, use: TableUse, runner: Runner
+) -> Selection:
+    """`selections` has what the conditions of each table leave of it."""
+    for partner, own_links in _by_partner(_usable(links, use.table, use.statement)):
+        if not _reads_tables(partner, use.bindings):
+            query = _select_from(partner, values_for(own_links, use.table), use.bindings)
+            rows = (
+                run_first(query, partner, ROWS_MAX_COUNT, runner) if use.bindings.is_self_contained(partner) else None
+            )
+            if rows is not None:
+                selection = bounded_by_rows(selection, own_links, rows, use.statement)
+            continue
+        for link in own_links:
+            selection = _with_listed_keys(selection, link, selections, use.bindings)
+            selection = _within_its_times(selection, link, selections, use.statement)
+    return selection
+
+
+def _usable(links: Sequence[Link], table: Table, statement: Statement) -> list[Link]:
+    """Those that choose devices or times."""
+    return [link for link in links if _is_of_key(link, table) or trend_of(link.own, table, statement) is not None]
+
+
+def _is_of_key(link: Link, table: Table) -> bool:
+    return link.operator is CompareOp.EQ and column_in(link.own, table) in table.keys
+
+
+def _by_partner(links: Sequence[Link]) -> Iterator[tuple[exp.Expr, list[Link]]]:
+    for partner in {id(link.partner): link.partner for link in links}.values():
+        yield partner, [link for link in links if link.partner is partner]
+
+
+# -- which partners run first
+
+
+def _promising(tree: exp.Expr, bindings: Bindings, statement: Statement) -> Iterator[exp.Expr]:
+    """The partners whose rows would tell a table more than is known without them."""
+    for node in tree.find_all(exp.Table):
+        table = bindings.table_of(node)
+        if table is None:
+            continue
+        requirements = requirements_of(node, bindings)
+        has_own_times = _names_the_time(requirements.conditions)
+        for link in _usable(requirements.links, table, statement):
+            if not _reads_tables(link.partner, bindings) or _is_summed(link.partner, bindings):
+                continue
+            if _is_of_key(link, table):
+                is_promising = len(table.devices) > 1 and not _lists_its_keys(link, bindings)
+            else:
+                is_promising = not has_own_times and not _passes_its_times(link, bindings)
+            if is_promising and bindings.is_self_contained(link.partner):
+                yield link.partner
+
+
+def _names_the_time(conditions: Sequence[exp.Expr]) -> bool:
+    return any(each.name.lower() == TIME for condition in conditions for each in condition.find_all(exp.Column))
+
+
+def _is_summed(relation: exp.Expr, bindings: Bindings) -> bool:
+    """A table whose fields the query adds up is most likely the large side."""
+    select = relation.parent_select
+    if select is None or bindings.table_of(relation) is None:
+        return False
+    return any(bindings.only_relation_of(function) is relation for function in select.find_all(exp.Sum, exp.Avg))
+
+
+def _lists_its_keys(link: Link, bindings: Bindings) -> bool:
+    """True if the list of the partner's devices tells its keys as well as its rows would.
+
+    A condition on the time of the partner rarely leaves out a device. One on its fields is meant to.
+    """
+    origin = _origin_of(link.partner, link.other, bindings)
+    if origin is None:
+        return False
+    node, table, _ = origin
+    conditions = requirements_of(node, bindings).conditions
+    return all(is_about_keys(condition, table) or _names_the_time([condition]) for condition in conditions)
+
+
+def _passes_its_times(link: Link, bindings: Bindings) -> bool:
+    """True if the partner has a range of time which the link passes on, as in a join of equal times."""
+    table = bindings.table_of(link.partner)
+    is_equal_time = table is not None and link.operator is CompareOp.EQ and column_in(link.other, table) == TIME
+    return is_equal_time and _names_the_time(requirements_of(link.partner, bindings).conditions)
+
+
+def _likely_size(relation: exp.Expr, bindings: Bindings) -> tuple[bool, bool, int]:
+    """Tables come first, because a try of a query may cost all its work. Those with conditions come before others."""
+    table = bindings.table_of(relation)
+    if table is None:
+        return True, False, 0
+    return False, not requirements_of(relation, bindings).conditions, len(table.devices)
+
+
+def _replace_by_its_rows(partner: exp.Expr, bindings: Bindings, runner: Runner) -> None:
+    table = bindings.table_of(partner)
+    if table is None:
+        query = _select_from(partner, [exp.Star()], bindings)
+        most = ROWS_MAX_COUNT
+    else:
+        assert isinstance(partner, exp.Table)
+        query = _select_from(partner, [column(name) for name in needed_columns(partner, table)], bindings)
+        most = TABLE_ROWS_MAX_COUNT
+    rows = run_first(query, partner, most, runner, keeps_types=True)
+    if rows is None:
+        return
+    node = runner.table_for(rows)
+    if isinstance(partner.parent, exp.In):
+        partner.set("this", exp.select(exp.Star()).from_(node, copy=False))
+        return
+    if name := qualifier_of(partner):
+        node.set("alias", exp.TableAlias(this=exp.to_identifier(name, quoted=True)))
+    partner.replace(node)
+
+
+def _select_from(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -> exp.Select:
+    """A query of those rows of a partner that can have an effect."""
+    relation = partner.copy()
+    if isinstance(relation, exp.Lateral):
+        alias = relation.args.get("alias")
+        relation = relation.this if isinstance(relation.this, exp.Subquery) else exp.Table(this=relation.this)
+        relation.set("alias", alias)
+    query = exp.Select(expressions=items, from_=exp.From(this=relation))
+    conditions = requirements_of(partner, bindings).conditions
+    return query.where(*map(unqualified, conditions), copy=False) if conditions else query
+
+
+def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:
+    """False if the rows of a partner are the same whenever the statement reads them."""
+    ctes = needed_ctes(partner)
+    if ctes is None:
+        return True
+    nodes = [node for part in (partner, *ctes) for node in part.find_all(exp.Table)]
+    return any(isinstance(bindings.source_of(node), Table) for node in nodes)
+
+
+# -- what is known of a partner that has not run
+
+
+def _origin_of(relation: exp.Expr, value: exp.Expr, bindings: Bindings) -> tuple[exp.Expr, Table, str] | None:
+    """The table and its key, if subqueries only pass that key on as this value."""
+    if not isinstance(value, exp.Column):
+        return None
+    if (table := bindings.table_of(relation)) is not None:
+        name = table.column_named(value.name)
+        return (relation, table, name) if name is not None and name in table.keys else None
+    output = bindings.output(relation, value.name)
+    if output is not None and output.relation is not None:
+        return _origin_of(output.relation, column(output.origin), bindings)
+    if output is None or not isinstance(output.item, exp.Column):
+        return None
+    inner = bindings.relation_of(output.item)
+    is_inside = inner is not None and inner.parent_select is output.item.parent_select
+    return _origin_of(inner, output.item, bindings) if inner is not None and is_inside else None
+
+
+def _with_listed_keys(selection: Selection, link: Link, selections: Selections, bindings: Bindings) -> Selection:
+    """Leave out the devices whose tag no selected device of the partner has."""
+    origin = _origin_of(link.partner, link.other, bindings) if _is_of_key(link, selection.table) else None
+    if origin is None:
+        return selection
+    node, table, name = origin
+    partner_keys: pa.Array = table.keys[name].take(selections[id(node)].devices)
+    keys = selection.table.keys[column_in(link.own, selection.table) or ""].take(selection.devices)
+    has_partner = pc.is_in(keys, partner_keys).to_numpy(zero_copy_only=False)
+    return replace(selection, devices=selection.devices[has_partner])
+
+
+def _within_its_times(selection: Selection, link: Link, selections: Selections, statement: Statement) -> Selection:
+    """With `a.time >= b.time - interval '1 hour'`, the first time of b gives a first time of a."""
+    partner = selections.get(id(link.partner))
+    if partner is None or _is_of_key(link, selection.table):
+        return selection
+    trend = trend_of(link.other, partner.table, statement)
+    if trend is None or trend.is_falling or partner.times.is_empty:
+        return selection
+    per_second = partner.table.precision.per_second
+    bounds = []
+    if partner.times.has_first and link.operator in (CompareOp.EQ, CompareOp.GT, CompareOp.GTEQ):
+        bounds.append((CompareOp.GTEQ, partner.times.first * SECOND_US // per_second - trend.slack_us))
+    if partner.times.has_last and link.operator in (CompareOp.EQ, CompareOp.LT, CompareOp.LTEQ):
+        bounds.append((CompareOp.LTEQ, partner.times.last * SECOND_US // per_second + trend.slack_us))
+    for operator, micros in bounds:
+        condition = compared(link.own, operator, _at_time(link.other, micros))
+        selection = selection.within_any(possible_times(condition, selection.table, statement))
+    return selection
+
+
+def _at_time(expression: exp.Expr, micros: int) -> exp.Expr:
+    instant = call("make_timestamptz", exp.Literal.number(micros))
+    return expression.transform(lambda part: instant.copy() if isinstance(part, exp.Column) else part)

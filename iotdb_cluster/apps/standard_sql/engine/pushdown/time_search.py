@@ -1,0 +1,86 @@
+"""Finds the time at which a comparison that follows the time begins or ends to hold.
+
+DuckDB tests the comparison itself at sample times. So no function needs an inverse, and the zone, the types and the
+rounding are those of the query.
+"""
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import unqualified
+from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import QUARTER_US, Trend
+from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
+from iotdb_cluster.apps.standard_sql.engine.tables import TIME
+from iotdb_cluster.apps.standard_sql.engine.templates import call, column
+from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US, TIMESTAMPTZ, TimeRange
+from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
+
+_STEPS_US = (512 * DAY_US, DAY_US, HOUR_US // 12, SECOND_US)
+"""Each round divides one step of the round before it."""
+_REACH_US = 200 * _STEPS_US[0]
+"""The search covers 280 years on each side of 1970."""
+
+
+def search_times(condition: exp.Expr, trend: Trend, statement: Statement, *, holds_late: bool) -> TimeRange:
+    """The microseconds outside of which a condition fails. It holds for late times, or else for early ones."""
+    search = _Search(condition, statement, sign=1 if holds_late else -1)
+    start = search.first_start()
+    if start is None:
+        return TimeRange()
+    if trend.slack_us:
+        earliest = start - trend.slack_us
+        is_regular = min(search.sign * earliest, search.sign * start) >= REGULAR_SINCE_US
+        start = search.first_quarter(earliest, start) if trend.is_aligned and is_regular else earliest
+    return TimeRange(first=start) if holds_late else TimeRange(last=-start - 1)
+
+
+class _Search:
+    """Looks for the first *position* from which a condition holds.
+
+    With the sign -1, positions run backwards: the position p stands for the time -p - 1. So the positions of whole
+    seconds are the ends of whole seconds in both directions, and a bound at such a time is found exactly.
+    """
+
+    def __init__(self, condition: exp.Expr, statement: Statement, *, sign: int) -> None:
+        self.sign = sign
+        self._statement = statement
+        first = (exp.Min if sign > 0 else exp.Max)(this=call("epoch_us", column(TIME)))
+        self._query = exp.select(first).from_(GIVEN).where(unqualified(condition))
+
+    def first_start(self) -> int | None:
+        """A position such that the condition fails just before it. None if it holds from the start, or is refused."""
+        start = -_REACH_US
+        end = _REACH_US
+        for step in _STEPS_US:
+            starts = np.arange(start, end + 1, step)
+            first = self._first_holding(starts - 1)
+            if first is None or first < start:
+                return None
+            if first > end:
+                return end
+            end = first + 1
+            start = end - step
+        return start
+
+    def first_quarter(self, earliest: int, start: int) -> int:
+        """Look for an earlier quarter of an hour in which the condition holds. It then does so at one of its ends."""
+        starts = np.arange(earliest // QUARTER_US, start // QUARTER_US + 1) * QUARTER_US
+        ends = np.minimum(starts + QUARTER_US, start) - 1
+        first = self._first_holding(np.concatenate([starts[starts < start], ends]))
+        if first is None:
+            return earliest
+        return start if first >= start else first // QUARTER_US * QUARTER_US
+
+    def _first_holding(self, positions: NDArray[np.int64]) -> int | None:
+        """A position far after all of them if the condition holds for none. None if DuckDB refuses it."""
+        times = positions if self.sign > 0 else -positions - 1
+        samples = pa.table({TIME: pa.array(times, TIMESTAMPTZ)})
+        version = int(positions[0]), int(positions[-1]), len(positions)
+        match self._statement.evaluate_once(self._query, lambda: samples, version):
+            case [(int(time),)]:
+                return time if self.sign > 0 else -time - 1
+            case [(None,)]:
+                return 2 * _REACH_US
+        return None
