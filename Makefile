@@ -220,7 +220,7 @@ bench: $(VENV)/.has-test
 	$(BENCH) failover overload
 
 bench-queries: $(VENV)/.has-test
-	$(BENCH) small standard polled halls churn ttl
+	$(BENCH) small joins standard polled halls churn ttl
 	$(BENCH) weighted --beside duckdb
 
 bench-history: $(VENV)/.has-test
