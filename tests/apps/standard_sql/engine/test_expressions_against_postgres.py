@@ -47,7 +47,8 @@ LISTED_DIFFERENCES = [
     (r"", r"text for (text|varchar).*(for .*\de[-+]\d|\de[-+]\d.* for )"),
     (r"", r"text for (text|varchar).* for .*\d\.\d{12}"),
     (r"", r"(?=.*text for text).*(coalesce|greatest|least|CASE|UNION|VALUES).*\.\d*0\b"),
-    (r"", r"NULL::int.*: int8 for int[24]; $"),
+    (r"", r"\+00:53:28"),
+    (r"varchar\(3\)", r"'167' for '1\.6'"),
 ]
 """What the manual lists under "Other results": a pattern for the form, and one for the report of its difference."""
 

@@ -42,6 +42,13 @@ def test_a_numeric_parameter_rounds_as_a_numeric(lab):
     assert [(3,)] == lab.rows("SELECT (25 / $1)::int", Parameter(Decimal(10)))
 
 
+@pytest.mark.parametrize("zone", ["Pacific/Kiritimati", "Pacific/Pago_Pago"])
+def test_an_age_counts_from_midnight_in_the_zone(database, zone):
+    # At any time, one of these zones has another date than UTC.
+    database.engine.time_zone = zone
+    assert [(timedelta(), timedelta())] == database.rows("SELECT age(current_date), age(date_trunc('day', now()))")
+
+
 def test_an_alias_in_a_subquery_does_not_hide_an_outer_column_from_the_pushdown(lab):
     inner = "SELECT name AS note FROM (VALUES ('b'), ('it''s')) h(name) WHERE name = note AND name < 'c'"
     assert [("b",)] == lab.rows(f"SELECT note FROM probe WHERE note IN ({inner})")

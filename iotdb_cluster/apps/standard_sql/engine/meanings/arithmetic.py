@@ -17,6 +17,9 @@ _PRODUCT_SCALE_MAX = 18
 
 
 def _operation(node: exp.Expr, types: Types) -> exp.Expr:
+    if isinstance(node, exp.Div):
+        # DuckDB is set to divide integers itself. sqlglot would cast the quotient of two casts to bigint.
+        node.set("typed", False)
     operands = node.this, node.expression
     kinds = [types.of(operand) for operand in operands]
     if not all(map(type_names.is_number, kinds)):

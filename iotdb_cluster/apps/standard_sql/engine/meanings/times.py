@@ -80,6 +80,10 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
             return cast(instant, "DATE" if name == "current_date" else "TIMESTAMP")
         return node
 
+    for node in tree.find_all(exp.Anonymous):
+        if function_name(node) == "age" and len(node.expressions) == 1:
+            # DuckDB would count from the date in UTC.
+            node.set("expressions", [exp.CurrentDate(), *node.expressions])
     for node in list(tree.find_all(exp.Func)):
         if (constant := fixed(node)) is not node:
             node.replace(constant)
@@ -310,7 +314,7 @@ RULES = Rules(
         "json_build_array": _times_in_json,
         exp.ExplodingGenerateSeries: _dates_as_instants,
         exp.AtTimeZone: _dates_as_instants,
-        **dict.fromkeys(("date_bin", "timezone"), _dates_as_instants),
+        **dict.fromkeys(("age", "date_bin", "timezone"), _dates_as_instants),
     },
     macros=_MACROS,
 )
