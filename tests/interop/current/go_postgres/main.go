@@ -40,7 +40,7 @@ func columnsOf(table string) string {
 
 // The rows that each statement must return.
 var expected = map[string]string{
-	`SELECT current_setting('server_version_num')::int/100 as version`:  "[1400]",
+	`SELECT current_setting('server_version_num')::int/100 as version`:  "[1800]",
 	`SELECT extversion FROM pg_extension WHERE extname = 'timescaledb'`: "",
 
 	`SELECT CASE WHEN ` + inSearchPath + ` THEN quote_ident(table_name)

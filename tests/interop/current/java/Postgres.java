@@ -29,7 +29,7 @@ public class Postgres {
     }
 
     static void metadata(DatabaseMetaData meta) throws SQLException {
-        check(14, meta.getDatabaseMajorVersion());
+        check(18, meta.getDatabaseMajorVersion());
         check(List.of("lab", "works"), column(meta.getCatalogs(), "TABLE_CAT"));
         check(List.of("information_schema", "lab", "pg_catalog", "works"), column(meta.getSchemas(), "TABLE_SCHEM"));
         check(
