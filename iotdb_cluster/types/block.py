@@ -117,7 +117,9 @@ class CellList:
 
     @property
     def size_bytes(self) -> int:
-        return len(self.ends) + len(self.name_of) + len(self.kind_of) + len(self.values) + len(self.texts)
+        """About the size in an entry. The names count, because each value may have its own."""
+        arrays = self.ends, self.name_of, self.kind_of, self.values, self.texts
+        return sum(map(len, arrays)) + sum(map(len, self.names))
 
 
 @value

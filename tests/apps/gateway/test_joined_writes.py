@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
@@ -59,6 +60,7 @@ def together(http, database, monkeypatch):
             for body in ("# held", *bodies):
                 answers.append(threads.submit(post, body))
                 wait_for(lambda: len(arrived) == len(answers), "the request waits")
+                wait_for(lambda: time.time_ns() > arrived[-1].arrival_ns + 10**6, "the next millisecond begins")
             may_end.set()
             return [answer.result() for answer in answers[1:]]
 
