@@ -125,18 +125,12 @@ def rows_in(plan: BlockPlan) -> list[tuple[str, int, Cells]]:
     """The rows of a block, in its order."""
     found = rows_of(plan.block)
     devices = np.repeat(np.array(found.devices, object), found.counts).tolist()
-    return [
-        (
-            device,
-            time,
-            {
-                key: column.values[at : at + 1].tolist()[0]
-                for key, column in found.columns.items()
-                if column.valid is None or column.valid[at]
-            },
-        )
-        for at, (device, time) in enumerate(zip(devices, found.times.tolist(), strict=True))
-    ]
+    cells: list[Cells] = [{} for _ in devices]
+    for key, column in found.columns.items():
+        points = column.present(np.arange(len(found)))
+        for row, value in zip(points.times.tolist(), points.values.tolist(), strict=True):
+            cells[row][key] = value
+    return list(zip(devices, found.times.tolist(), cells, strict=True))
 
 
 def create(path: str, data_type: DataType) -> CreateTimeseriesPlan:
