@@ -109,14 +109,18 @@ def as_pid_1(command, **options):
             outside.kill()
 
 
-@pytest.mark.parametrize("command", [[*COMMAND, "start"]])
-@pytest.mark.parametrize(("is_early", "statuses"), [(True, (0, 128 + signal.SIGTERM)), (False, (0,))])
-def test_pid_1_obeys_sigterm(machine, command, is_early, statuses):
+@pytest.mark.parametrize("command", [[*COMMAND, "start"], [sys.executable, "-m", "iotdb_cluster", "-s"]])
+def test_pid_1_obeys_an_early_sigterm(machine, command):
     with as_pid_1(command, env=machine.variables, cwd=machine.directory) as (outside, first):
-        if not is_early:
-            wait_for(Path(machine.directory, "volume/node.pid").exists, "the node serves")
         first.terminate()
-        assert outside.wait(60) in statuses
+        assert outside.wait(60) in (0, 128 + signal.SIGTERM)
+
+
+def test_pid_1_exits_with_the_status_of_a_stopped_node(machine):
+    with as_pid_1([*COMMAND, "start"], env=machine.variables, cwd=machine.directory) as (outside, first):
+        wait_for(Path(machine.directory, "volume/node.pid").exists, "the node serves")
+        first.terminate()
+        assert 0 == outside.wait(60)
 
 
 def test_pid_1_reaps_orphans_but_leaves_the_command_its_own_children():
