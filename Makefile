@@ -11,6 +11,7 @@
 #   make interop [LONG=1]            official clients of Apache IoTDB and InfluxDB
 #   make test-thrift                 the example programs for the Thrift interface, in all their languages
 #   make test-power-cuts             power cuts on real processes; needs strace
+#   make test-linearizability        Porcupine judges clients' histories under faults; needs Go and nftables
 #   make test-years                  five compressed years, and full disks, on small file systems; needs root
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
@@ -45,7 +46,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 .DELETE_ON_ERROR:
 .PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
-  test-years test-searches test-shuffled coverage bench bench-queries bench-history bench-moves bench-peers clean
+  test-linearizability test-years test-searches test-shuffled coverage bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -181,7 +182,7 @@ test-years: $(VENV)/.has-test
 	$(PYTEST) -m "process and long" $(YEARS) $(PARALLEL) -rP --durations=10
 
 # The long tests in these places have targets of their own.
-OWN_TARGETS := tests/package tests/upgrade tests/power_cuts $(YEARS) $(VERSIONS)
+OWN_TARGETS := tests/package tests/upgrade tests/power_cuts tests/linearizability $(YEARS) $(VERSIONS)
 
 test-process: $(VENV)/.has-$(if $(LONG),analysts,test)
 	$(PYTEST) -m "process and $(LENGTH)" --ignore=tests/interop $(if $(LONG),$(OWN_TARGETS:%=--ignore=%)) $(PARALLEL) --durations=10
@@ -189,6 +190,10 @@ test-process: $(VENV)/.has-$(if $(LONG),analysts,test)
 test-power-cuts: $(VENV)/.has-test
 	@command -v strace > /dev/null || { echo "strace is missing: install the Debian package strace"; exit 1; }
 	$(PYTEST) -m "process and long" tests/power_cuts --no-skips --durations=10
+
+test-linearizability: $(VENV)/.has-test
+	@command -v go > /dev/null || { echo "go is missing: install the Debian package golang-go"; exit 1; }
+	$(PYTEST) -m "process and long" tests/linearizability --no-skips -rP
 
 test-package: $(VENV)/.has-test
 	$(PYTEST) -m "process and long" tests/package --no-skips --durations=10
