@@ -123,7 +123,9 @@ class _Translator:
         """None if the call is unknown."""
         if call.arguments[0].endswith("(deleted)"):
             # Another file may have this path by now. A deleted file is only read, or synced in vain.
-            return [] if call.name in ("lseek", "fsync", "fdatasync") else None
+            # The probe of the free space opens a file that never has a name, and allocates it.
+            is_query = call.name == "ioctl" and call.arguments[1] in TERMINAL_QUERIES
+            return [] if is_query or call.name in ("lseek", "fsync", "fdatasync", "fallocate") else None
         match call.name, *call.arguments:
             case ("openat", _, _, flags, *_):
                 return self._open(call.result, path, set(flags.split("|")))
@@ -135,8 +137,10 @@ class _Translator:
                 return [Remove(path)]
             case ("fsync" | "fdatasync", _):
                 return [Sync(path)]
-            case ("ftruncate", _, size) | ("fallocate", _, "0", "0", size):
+            case ("ftruncate", _, size):
                 return [Resize(path, int(size))]
+            case ("fallocate", _, "0", offset, count):
+                return [Resize(path, int(offset) + int(count))]
             case ("pwrite64", _, data, _, offset):
                 return [Write(path, int(offset), _written(data, call.result))]
             case ("pwritev2", _, data, _, "1", offset, "0" | "RWF_DSYNC" as flags) if offset != "-1":
@@ -156,6 +160,8 @@ class _Translator:
         return None
 
     def _open(self, descriptor: int, path: PurePath, flags: set[str]) -> list[Operation] | None:
+        if "O_TMPFILE" in flags:
+            return []  # The file has no name. A call that would give it one is unknown.
         if not flags <= OPEN_FLAGS:
             return None
         self._offsets.pop((descriptor, path), None)

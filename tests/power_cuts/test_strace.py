@@ -35,6 +35,7 @@ def operations_of(*calls):
         ('pwritev2(3</disk/a>, [{iov_base="x", iov_len=1}], 1, 7, RWF_DSYNC) = 1', [Write(A, 7, b"x", is_synced=True)]),
         ('pwritev2(3</disk/a>, [{iov_base="x", iov_len=1}], 1, 7, 0) = 1', [Write(A, 7, b"x")]),
         ("ftruncate(3</disk/a>, 7)      = 0", [Resize(A, 7)]),
+        ("fallocate(3</disk/a>, 0, 4, 3) = 0", [Resize(A, 7)]),
         ("fdatasync(3</disk/a>) = 0", [Sync(A)]),
         ("fsync(3</disk>) = 0", [Sync(PurePath())]),
         ('rename("/disk/a", "/disk/b") = 0', [Rename(A, B)]),
@@ -55,6 +56,8 @@ def test_a_call_becomes_its_operations(call, expected):
         'unlink("/disk2/a") = 0',
         'write(2</output.txt>, "/disk/a", 7) = 7',
         "fsync(3</disk/a>(deleted)) = 0",
+        'openat(AT_FDCWD</>, "/disk", O_RDWR|O_EXCL|O_CLOEXEC|O_TMPFILE, 0600) = 3</disk/#12>(deleted)',
+        "fallocate(3</disk/#12>(deleted), 0, 0, 4096) = 0",
     ],
 )
 def test_a_call_that_changes_nothing_on_the_disk_is_left_out(call):
