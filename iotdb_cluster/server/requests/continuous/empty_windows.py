@@ -18,6 +18,9 @@ from iotdb_cluster.server.requests.continuous.results import NO_TIMES, Decision,
 from iotdb_cluster.sql.continuous import CreateContinuousQuery, Schedule
 from iotdb_cluster.types.formats import Feature, supports
 
+RESTART_MS = 15 * 60_000
+"""If the clock is at most so far ahead of the trusted time, as after a reboot, nothing is deferred."""
+
 
 class EmptyWindows:
     """For one run. The windows before the number `trusted` have certainly ended."""
@@ -45,9 +48,11 @@ class EmptyWindows:
         if not (has_results and supports(node.cluster.state.format, Feature.DEFERRED_WINDOWS)):
             return cls(schedule, reader, pending.stop)
         time_ns = await agreed_time_ns(node.context, node.cluster)
+        base = base_at(node.context, node.cluster, time_ns)
+        if base.ahead_ms <= RESTART_MS:
+            return cls(schedule, reader, schedule.due(node.precision.from_ns(time_ns)))
         trusted_time = node.precision.from_ns(without_jumps_ns(node.context, node.cluster, time_ns))
-        is_usual = not base_at(node.context, node.cluster, time_ns).unusual_jumps
-        if is_usual and schedule.due(trusted_time) < pending.stop:
+        if not base.unusual_jumps and schedule.due(trusted_time) < pending.stop:
             # A station that is off at night is always days ahead of its trusted time. Its results must not lag so far.
             newest = await reader.last_times(sources, node.precision.from_ns(time_ns) + 1, trusted_time)
             trusted_time = max(newest.values(), default=trusted_time)
