@@ -110,6 +110,9 @@ class Machine:
         shell(f"ip -n {self._name} address del {self.ip}/24 dev eth0; ip -n {self._name} address add {new}/24 dev eth0")
         self.ip = new
 
+    def limit_download(self, rate):
+        shell(f"tc qdisc replace dev {self._name} root tbf rate {rate} burst 64k latency 100ms")
+
     def filter(self, rule, chain="filter hook input"):
         """Replace the rules of its firewall."""
         table = f"flush ruleset\ntable inet test {{\nchain only {{\ntype {chain} priority 0;\n{rule}\n}}\n}}\n"

@@ -1,4 +1,4 @@
-"""`--auto` as the unit runs it, on a cluster whose ports all need certificates."""
+"""`--auto` as the unit runs it, and the probes that a platform waits for."""
 
 import shutil
 import socket
@@ -6,6 +6,7 @@ import subprocess
 import sys
 from contextlib import suppress
 
+import numpy as np
 import pytest
 
 from tests.apps.gateway.rig import Http
@@ -41,6 +42,7 @@ def messages_in(systemd):
 
 
 def a_machine_comes_and_goes(site):
+    """All ports need certificates."""
     first, second, _ = machines = site.machines(3)
     site.init(machines, "--tls", tls_client_certificates=True, http_probe_port=PROBE_PORT)
     for machine in machines:
@@ -73,3 +75,37 @@ def a_machine_comes_and_goes(site):
 
 def test_a_lost_disk_a_new_machine_and_a_removal_need_no_other_start(tmp_path):
     play(a_machine_comes_and_goes, tmp_path)
+
+
+def applied_by_group(machine):
+    with machine.session() as session:
+        return {group.header: group.last_applied for group in session.report().groups}
+
+
+def a_node_returns_behind_a_slow_link(site, log_keep_mb):
+    first, second, late = machines = site.machines(3)
+    site.init(machines, http_probe_port=PROBE_PORT, log_keep_mb=int(log_keep_mb), memtable_limit_mb=4)
+    for machine in machines:
+        start(machine)
+    wait_until_ready(*machines)
+    late.run("stop")
+    values = np.random.default_rng(1).random(50_000)
+    with first.session() as session:
+        for batch in range(30):
+            times = np.arange(len(values)) + batch * len(values)
+            session.insert_tablet("root.plant.press", ["force"], ["DOUBLE"], times, [values + batch])
+            assert [200, 200] == [probe(first, "/readyz"), probe(second, "/readyz")]
+    missed = applied_by_group(first)
+
+    late.limit_download("10mbit")
+    start(late)
+    wait_until_ready(late)
+    applied = applied_by_group(late)
+    assert [] == [group for group, index in missed.items() if applied[group] < index], (missed, applied)
+    second.run("stop")
+    wait_for(late.takes_writes, "two nodes take writes")
+
+
+@pytest.mark.parametrize("log_keep_mb", [pytest.param("64", id="from the log"), pytest.param("1", id="by a snapshot")])
+def test_a_node_that_returns_is_ready_only_with_what_it_has_missed(log_keep_mb, tmp_path):
+    play(a_node_returns_behind_a_slow_link, tmp_path, log_keep_mb)

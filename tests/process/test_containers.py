@@ -99,6 +99,10 @@ def a_whole_life(site):
             container.stop()
             container.start()
             container.wait_until_ready()
+    with writer.during("a stop of all nodes, which return with other addresses"):
+        for container in three:
+            container.stop()
+        start_together(three)
     assert founders == identifiers_by_name(db1)
 
     with writer.during("a lost volume"):
