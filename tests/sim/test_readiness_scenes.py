@@ -99,10 +99,20 @@ def test_a_successor_is_not_ready_while_its_predecessor_votes():
 
 def test_after_a_start_of_all_nodes_none_is_ready_before_it_has_applied_its_log():
     """A new leader names the commit index of its snapshot, until it has committed an entry of its own."""
-    scene = MovingScene(databases=2, log_keep_entries=10, memtable_limit_bytes=200).boot()
-    scene.write(40)
-    committed = {member.group: member.raft.commit_index for _, member in scene.members()}
+    scene = MovingScene(databases=1, log_keep_entries=10, append_max_entries=1).boot()
+    scene.write(20)
+    scene.sql("FLUSH")
+    scene.run_ms(2_000)
+    scene.write(5)
+    group = scene.owner(scene.space.databases[0])
+    committed = scene.member(scene.leader(group), group).raft.commit_index
     scene.restart_all()
+    # This group elects its leader last.
+    for node in scene.nodes:
+        scene.member(node, group).suspend()
+    scene.run_ms(5_000)
+    for node in scene.nodes:
+        scene.member(node, group).resume()
     scene.until(lambda: any(node.node._readiness.backlog is None for node in scene.nodes))
-    first = next(node for node in scene.nodes if node.node.report().start_backlog is None)
-    assert [] == [group for group, index in committed.items() if scene.member(first, group).applied.index < index]
+    first = next(node for node in scene.nodes if "caught_up" not in faults(node))
+    assert scene.member(first, group).applied.index >= committed
