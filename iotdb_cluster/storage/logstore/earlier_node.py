@@ -31,10 +31,11 @@ def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> s
     )
     for name in present:
         disk.rename(name, f"{aside}/{name}")
-    if earlier is not None:
+    has_identity = disk.exists(IDENTITY_FILE)
+    if has_identity and earlier is not None:
         # A copy leaves no moment without an identity, in which the directory would look new.
         disk.write_durably(f"{aside}/{IDENTITY_FILE}", disk.read(IDENTITY_FILE))
-    elif disk.exists(IDENTITY_FILE):
+    elif has_identity:
         disk.rename(IDENTITY_FILE, f"{aside}/{IDENTITY_FILE}")
     disk.write_durably(IDENTITY_FILE, encode_identity(successor))
     return aside
