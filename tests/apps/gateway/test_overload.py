@@ -50,12 +50,12 @@ def test_queries_that_fill_their_threads_hold_up_nothing_else_and_end_with_their
 def test_probes_do_not_wait_behind_writes(busy_node, monkeypatch):
     has_begun, may_end = threading.Event(), threading.Event()
 
-    def slow_write(collectors, call):
+    def slow_write(collectors, api, call):
         has_begun.set()
         may_end.wait(60)
         return Response(status_code=204)
 
-    monkeypatch.setattr(Collectors, "write_v1", slow_write)
+    monkeypatch.setattr(Collectors, "_write", slow_write)
     with gateway([busy_node.client_address], threads=1, queue_max_count=0) as http, ThreadPoolExecutor() as pool:
         write = pool.submit(http.post, "/write", "m x=1", db="busy")
         assert has_begun.wait(60)
