@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,6 +13,7 @@ from iotdb_cluster.storage.columns.arrangement import ShapedRows, arranged
 from iotdb_cluster.storage.columns.blocks import Positions
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, Values
+from iotdb_cluster.types.block import WIDE_NUMBERS
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES
 
@@ -140,9 +142,9 @@ def _with_one_type_of_number(rows: MixedRows) -> MixedRows:
     The first value decides the type of a new series, and only DOUBLE takes both.
     """
     fields = rows.shapes.fields
-    integers = {name for name, data_type, _ in fields if data_type is DataType.INT64}
-    if not integers:
+    if not WIDE_NUMBERS.issubset(map(attrgetter("data_type"), fields)):
         return rows
+    integers = {each.name for each in fields if each.data_type is DataType.INT64}
     doubles = {each.name: number for number, each in enumerate(fields) if each.data_type is DataType.DOUBLE}
     if integers.isdisjoint(doubles):
         return rows

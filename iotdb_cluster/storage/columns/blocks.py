@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.cell_lists import CellArrays
 from iotdb_cluster.storage.columns.frames import COLUMN_BYTES, Column, Mask
-from iotdb_cluster.storage.columns.sparse import SparseColumns, cells_of, is_sparse
+from iotdb_cluster.storage.columns.sparse import SparseColumns, cells_of, is_sparse, keys_of
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, TIME, Times, Values, blank, native, object_array
 from iotdb_cluster.types.block import Block, BlockColumn, CellList, NumberColumns, Packed
 from iotdb_cluster.types.frozen import value
@@ -323,7 +323,9 @@ class MergedOrder:
     def keys(self) -> tuple[ColumnKey, ...]:
         """All columns of the parts, sorted."""
         parts = self._parts if self._numbers is None else self._parts[:1]
-        return tuple(sorted({key for part in parts for key in part.columns}))
+        sparse = [part.columns for part in parts if isinstance(part.columns, SparseColumns)]
+        tables = [part.columns for part in parts if not isinstance(part.columns, SparseColumns)]
+        return tuple(sorted(keys_of(sparse).union(*tables)))
 
     @cached_property
     def is_sparse(self) -> bool:
@@ -458,6 +460,8 @@ def _sparse_columns(
     pieces: Sequence[_Piece], taken: Positions | None, run_ends: Positions | None, count: int
 ) -> SparseColumns:
     """As `_column`, for all columns at once. They have `count` rows."""
+    if len(pieces) == 1 and taken is None and isinstance(pieces[0][0], SparseColumns):
+        return pieces[0][0]
     ends = np.cumsum([rows for _, _, rows in pieces])
     targets = np.arange(ends[-1])
     if taken is not None:

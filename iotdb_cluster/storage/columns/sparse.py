@@ -4,6 +4,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import repeat
 from operator import lt
 
 import numpy as np
@@ -167,6 +168,19 @@ def cells_of(columns: Mapping[tuple[str, DataType], Column], count: int) -> Iter
         rows, at = np.array([everywhere if each.valid is None else each.valid for each in own.values()]).T.nonzero()
         values = np.array([native(each.values, data_type) for each in own.values()])[at, rows]
         yield data_type, Cells(list(own), rows, at.astype(np.int32), values)
+
+
+def keys_of(parts: Iterable[SparseColumns]) -> set[tuple[str, DataType]]:
+    """The columns of all parts. Those of one block share its names, each of which is then visited only once."""
+    alike: dict[tuple[DataType, int], list[Cells]] = {}
+    for part in parts:
+        for data_type, cells in part.cells.items():
+            alike.setdefault((data_type, id(cells.names)), []).append(cells)
+    keys: set[tuple[str, DataType]] = set()
+    for (data_type, _), own in alike.items():
+        used = np.flatnonzero(np.bincount(np.concatenate([cells.columns for cells in own])))
+        keys.update(zip(map(own[0].names.__getitem__, used.tolist()), repeat(data_type)))
+    return keys
 
 
 def _joined(parts: Sequence[Cells]) -> Cells:
