@@ -313,6 +313,8 @@ class _Writer:
         """The points of each measurement and device. None if each row has all measurements."""
         if rows.points == len(rows) * len(self._plan.signature):
             return None
+        if self.IS_SPARSE and isinstance(rows.columns, SparseColumns):
+            return self._points_of_cells(rows, rows.columns)
         bounds = np.append(0, rows.ends)
         before = np.zeros((len(self._plan.signature), len(bounds)), np.int32)
         for at, column in enumerate(map(rows.columns.get, self._plan.signature)):
@@ -320,6 +322,17 @@ class _Writer:
                 before[at] = column.values_before(bounds)
         points: Positions = np.diff(before)
         return points
+
+    def _points_of_cells(self, rows: DeviceRows, columns: SparseColumns) -> Positions:
+        """Like `_points_of`, without array operations for each of thousands of measurements."""
+        signature, devices = self._plan.signature, len(rows.devices)
+        points = np.zeros(len(signature) * devices, np.intp)
+        for data_type, cells in columns.cells.items():
+            places = {name: at for at, (name, of) in enumerate(signature) if of is data_type}
+            series = cells.columns_in(places).astype(np.intp) * devices + rows.ends.searchsorted(cells.rows, "right")
+            filled, counts = np.unique(series, return_counts=True)
+            points[filled] = counts
+        return points.reshape(len(signature), devices)
 
     def _fill_of(self, rows: DeviceRows, points: Positions | None) -> int | list[int]:
         """The position of each device's fill pattern."""
