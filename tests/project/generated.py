@@ -86,7 +86,8 @@ def _commands() -> Iterator[str]:
     for name, command in commands().items():
         arguments = [each for each in command.params if each.param_type_name == "argument"]
         usage = " ".join([name, *map(argument_name, arguments)]).replace("|", "\\|")
-        options = " ".join(_option(each) for each in command.params if each not in arguments)
+        shown = [each for each in command.params if each not in arguments and not getattr(each, "hidden", False)]
+        options = " ".join(map(_option, shown))
         yield f"| `{usage}` | {command.help.splitlines()[0]} | {options} |"
 
 
