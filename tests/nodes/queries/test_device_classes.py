@@ -203,6 +203,19 @@ def test_a_repeated_statement_sees_each_change_of_the_schema(line):
         assert counts == dict(rows(session, f"SELECT count(a) FROM {db}.* GROUP BY TAGS(hall)"))
 
 
+@pytest.mark.parametrize("batch_cells", [3, 50, 1 << 18])
+def test_the_rows_of_merged_series_come_from_scans_unless_a_device_is_too_long(line, batch_cells, monkeypatch):
+    session, db = line
+    read, alone = Sources.read, set()
+    monkeypatch.setattr(Sources, "read", lambda self, one, *rest: alone.add(one.path) or read(self, one, *rest))
+    monkeypatch.setattr(whole_devices, "BATCH_CELLS", batch_cells)
+    ((variance,),) = rows(session, f"SELECT var_pop(a) FROM {db}.* GROUP BY LEVEL = 1")
+    assert pytest.approx(np.var([*range(200), 0, 1, 2])) == variance
+    assert (batch_cells == 3) == (f"{db}.d000.a" in alone)
+    found = rows(session, f"SELECT sum(a * 2) FROM {db}.* WHERE time > 1 GROUP BY ([0, 4), 2ms), LEVEL = 1")
+    assert [(0, None), (2, 6)] == found
+
+
 @pytest.mark.parametrize("item", ["sum(a)", "a + 0"])
 def test_a_refusal_names_its_device_and_not_the_sample(line, item):
     session, db = line

@@ -12,7 +12,7 @@ import pytest
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader, OutcomeUnknown, Overloaded, RemoteError, RequestError
 from iotdb_cluster.server.query import context
-from iotdb_cluster.server.query.plan import by_device
+from iotdb_cluster.server.query.scan import whole_devices
 from iotdb_cluster.server.requests.into import select_into
 from iotdb_cluster.server.requests.statements import heavy_statements
 from iotdb_cluster.system import admission, statement_cost
@@ -220,7 +220,7 @@ def test_an_into_that_has_begun_asks_overloaded_members_again(trio, halls, all_h
 
     monkeypatch.setattr(select_into.SelectInto, "write", write_and_overload)
     monkeypatch.setattr(select_into, "PAGE_ROWS", 1)
-    monkeypatch.setattr(by_device, "_FIRST_OFFER", 1)
+    monkeypatch.setattr(whole_devices, "_FIRST_OFFER", 1)
     monkeypatch.setattr(FairSemaphore, "take", take_unless_overloaded)
     for number, client in enumerate(halls):
         due_refusals.clear()

@@ -14,6 +14,7 @@ from iotdb_cluster.server.query.aggregate.aggregate_scan import (
     can_scan,
     can_scan_aggregates,
     class_aggregator,
+    has_many_series,
 )
 from iotdb_cluster.server.query.aggregate.operators import AggregatorFor, Input, aggregate_rows, combine_aggregates
 from iotdb_cluster.server.query.aggregate.scan_plan import Members
@@ -31,7 +32,9 @@ from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.plan.weighted_clauses import range_of
 from iotdb_cluster.server.query.predicates import Predicate, all_of, time_range
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
+from iotdb_cluster.server.query.scan.read_ahead import DeviceRead, ReadAhead
 from iotdb_cluster.server.query.scan.row_scan import scan_rows
+from iotdb_cluster.server.query.scan.scan_conditions import scan_condition
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import BOUND_MATCHES
 from iotdb_cluster.sql.expressions import Call, Expression, Path, merged_in, parts_of, paths_in, replaced
@@ -206,13 +209,30 @@ class AggregatePlanner:
             of_paths.setdefault(tuple(paths_in(*feed[1])), []).append(feed)
         known = {series.path: series for series in scope.series}
         inputs: list[Input] = []
+        parts: list[Scope] = []
         # Series of one device mostly have the same times, so their rows are joined at no cost.
         for _, run in groupby(of_paths, key=lambda paths: split_series(paths[0])[0]):
             while some := list(islice(run, _SERIES_TOGETHER)):
                 part = replace(scope, series=tuple({path: known[path] for each in some for path in each}.values()))
                 own = [feed for each in some for feed in of_paths[each]]
                 inputs.append(Input(partial(self._between, part), part.layout, own))
-        return inputs
+                parts.append(part)
+        return self._read_ahead(inputs, parts)
+
+    def _read_ahead(self, inputs: list[Input], parts: Sequence[Scope]) -> list[Input]:
+        """Let scans read the inputs, if they are many, and each has the series of one device."""
+        devices = [{split_series(series.path)[0] for series in part.series} for part in parts]
+        scanned = scan_condition(self._times, ())
+        if not has_many_series(len(parts)) or not can_scan(self._sources.node):
+            return inputs
+        if len(scanned.spans) != 1 or max(map(len, devices)) > 1:
+            return inputs
+        reads = [
+            DeviceRead(device, part.columns, one.open)
+            for (device,), part, one in zip(devices, parts, inputs, strict=True)
+        ]
+        ahead = ReadAhead(self._sources.finder, reads, scanned.bounds)
+        return [one._replace(open=partial(ahead.open, number)) for number, one in enumerate(inputs)]
 
     def _between(self, scope: Scope, first: int, last: int) -> RowStream:
         return filtered_rows(scope, time_range(first, last, self._times), self._sources)

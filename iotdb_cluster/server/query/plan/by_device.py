@@ -20,17 +20,14 @@ from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.rows import DataTypes, Rows, RowsByDevice, concat_rows, empty_rows
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
 from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.whole_devices import SMALL_OFFER, Offers
 from iotdb_cluster.sql.tree import FillMethod
 from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.values import TIME
-from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, RowChoice, RowLimit
+from iotdb_cluster.types.devices import RowChoice, RowLimit
 
-_FIRST_OFFER = 2_048
-_SMALL_OFFER = 16
-"""The devices of the first batch if LIMIT may need only few, and of the first one after a long device."""
-_GROWTH = 8
-_PLANNED_SHARE = 0.9
-"""A batch is planned to be so full. If it overflows, its last device is read twice."""
+_FEWER = 8
+"""After a refusal, a batch is repeated with so many times fewer devices."""
 
 
 class DeviceBatches:
@@ -52,11 +49,10 @@ class DeviceBatches:
         self._types = types
         self._source = DeviceSource(finder, bound, scopes, calendar)
         width = max(len(types), *[len(scope.aggregates) for scope in scopes.samples.values()])
-        self._most = max(1, min(SCAN_MAX_DEVICES, BLOCK_CELLS // (self._source.window_count * width)))
+        self._most = max(1, BLOCK_CELLS // (self._source.window_count * width))
         self._done = 0
         """The number of devices that were read."""
-        self._offer = _FIRST_OFFER
-        """The number of devices for the next batch. With 0, the next one is computed alone."""
+        self._offers = Offers()
 
     def streams(self, alone: Callable[[Scope], RowStream], needed_rows: int | None) -> Iterator[RowStream]:
         """Read each stream to its end before taking the next one. The caller will probably stop after `needed_rows`.
@@ -65,19 +61,14 @@ class DeviceBatches:
         """
         device_count = len(self._scopes.devices)
         if needed_rows is not None:
-            self._offer = min(_SMALL_OFFER, -(-needed_rows // self._source.window_count))
-        alone_count = 1
+            self._offers.count = min(SMALL_OFFER, -(-needed_rows // self._source.window_count))
         while self._done < device_count:
+            if self._offers.count:
+                yield Computed(self._types, [self._next_batch])
+                continue
             begin = self._done
-            yield Computed(self._types, [self._next_batch])
-            if self._done > begin:
-                alone_count = 1
-            elif not self._offer:
-                # The next devices are probably long, too. Each failed attempt doubles the number that is not tried.
-                self._done = min(device_count, begin + alone_count)
-                yield from (alone(self._scopes.scope_of(position)) for position in range(begin, self._done))
-                alone_count *= 2
-                self._offer = _SMALL_OFFER
+            self._done = min(device_count, begin + self._offers.skip())
+            yield from (alone(self._scopes.scope_of(position)) for position in range(begin, self._done))
 
     async def edge_time(self, limit: RowLimit) -> int | None:
         """The time of the last of the newest or oldest stored rows of all devices. None if there are fewer."""
@@ -101,17 +92,16 @@ class DeviceBatches:
         return None if len(times) < limit.count else int(times[0 if limit.is_newest else -1])
 
     async def _next_batch(self) -> Rows:
-        offered = slice(self._done, min(len(self._scopes.devices), self._done + min(self._most, self._offer)))
+        offered = slice(self._done, min(len(self._scopes.devices), self._done + min(self._most, self._offers.count)))
         try:
             batch = await self._source.read(offered)
             parts = [part._replace(rows=self._answer(part.scope, part.rows)) for part in batch.parts]
         except ExpressionRefused:
             # The refusal names a sample. Smaller batches close in on the device, which then fails under its own name.
-            self._offer = (offered.stop - offered.start) // _GROWTH
+            self._offers.count = (offered.stop - offered.start) // _FEWER
             return empty_rows(self._types)
         self._done += batch.device_count
-        growth = _PLANNED_SHARE / max(batch.share, _PLANNED_SHARE / _GROWTH)
-        self._offer = max(min(1, batch.device_count), int(growth * batch.device_count))
+        self._offers.note(batch.device_count, batch.share)
         return self._joined(parts, offered.start)
 
     def _answer(self, scope: Scope, rows: RowsByDevice) -> RowsByDevice:

@@ -18,16 +18,14 @@ from iotdb_cluster.server.query.plan.aggregate_planner import joined_scope
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
 from iotdb_cluster.server.query.predicates import Predicate, all_of, holds, time_range
-from iotdb_cluster.server.query.rows import Rows, RowsByDevice, concat_columns, empty_column
+from iotdb_cluster.server.query.rows import Rows, RowsByDevice, concat_columns
 from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.scan_conditions import ScanCondition, scan_condition
-from iotdb_cluster.server.query.scan.whole_devices import read_whole_devices
+from iotdb_cluster.server.query.scan.whole_devices import read_whole_devices, rows_in
 from iotdb_cluster.sql.tree import Grouping, TimeGroups
-from iotdb_cluster.storage.columns.device_pages import DevicePage
-from iotdb_cluster.storage.columns.frames import Column, ranges
+from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.runs import Positions, equal_numbers
 from iotdb_cluster.storage.columns.values import Values
-from iotdb_cluster.storage.columns.widening import check_no_wider
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
 
 
@@ -89,7 +87,7 @@ class DeviceSource:
             for number, in_page in equal_numbers(class_of[places]):
                 self._finder.context.check()
                 scope = self._scopes.samples[number]
-                rows = _passing(scope, _rows_in(page, in_page, scope), self._untested[number])
+                rows = _passing(scope, rows_in(page, in_page, scope.columns), self._untested[number])
                 results = self._results(scope, rows) if scope.aggregates else rows
                 parts.append(ClassRows(scope, places[in_page], results))
         return DeviceBatch(whole.device_count, parts, whole.share)
@@ -176,25 +174,6 @@ def _condition_of(scope: Scope, times: Predicate | None, calendar: Calendar | No
     if calendar is None or needs_all_rows(scope.where, *scope.aggregates):
         return condition
     return time_range(*calendar.span, condition)
-
-
-def _rows_in(page: DevicePage, devices: Positions, scope: Scope) -> RowsByDevice:
-    """The rows of the devices at some positions of a page, with the series of their scope."""
-    counts = page.counts[devices].astype(np.int64)
-    is_prefix = devices[-1] == len(devices) - 1
-    chosen = slice(int(counts.sum())) if is_prefix else ranges(page.counts.cumsum()[devices] - counts, counts)
-    times = page.times[chosen]
-    is_chosen = np.zeros(len(page.times), np.bool_)
-    is_chosen[chosen] = True
-    columns: list[Column] = []
-    for key in scope.columns:
-        check_no_wider(page.columns, key, is_chosen)
-        column = page.columns.get(key)
-        if column is None:
-            columns.append(empty_column(len(times), key[1]))
-        else:
-            columns.append(Column(column.values[chosen], None if column.valid is None else column.valid[chosen]))
-    return RowsByDevice(Rows(times, tuple(columns)), counts.cumsum())
 
 
 def _passing(scope: Scope, rows: RowsByDevice, untested: Predicate | None) -> RowsByDevice:

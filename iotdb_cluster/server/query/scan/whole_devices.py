@@ -6,14 +6,48 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.server.query.rows import Rows, RowsByDevice, empty_column
 from iotdb_cluster.server.query.scan.devices import scan_devices
 from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.device_pages import DevicePage
+from iotdb_cluster.storage.columns.frames import Column, ranges
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.storage.columns.widening import check_no_wider
+from iotdb_cluster.types.devices import SCAN_MAX_DEVICES, DeviceScan
 
 BATCH_CELLS = 1 << 18
 """The size of a page. A batch has at most twice as many cells."""
+
+_FIRST_OFFER = 2_048
+SMALL_OFFER = 16
+"""The devices of the first batch after a long device, or if LIMIT may need only few."""
+_GROWTH = 8
+_PLANNED_SHARE = 0.9
+"""A batch is planned to be so full. If it overflows, its last device is read twice."""
+
+
+class Offers:
+    """Chooses how many devices are offered to the next batch, by the size of the last one."""
+
+    def __init__(self) -> None:
+        self.count = _FIRST_OFFER
+        """With 0, the next device must be read alone."""
+        self._skipped_count = 1
+
+    def note(self, device_count: int, share: float) -> None:
+        """So many devices have filled this share of a batch."""
+        growth = _PLANNED_SHARE / max(share, _PLANNED_SHARE / _GROWTH)
+        self.count = min(SCAN_MAX_DEVICES, max(1, int(growth * device_count))) if device_count else 0
+        if device_count:
+            self._skipped_count = 1
+
+    def skip(self) -> int:
+        """The number of devices to read alone. The next ones are probably long, too, so each failure doubles it."""
+        count = self._skipped_count
+        self._skipped_count *= 2
+        self.count = SMALL_OFFER
+        return count
 
 
 class WholeDevices(NamedTuple):
@@ -57,3 +91,22 @@ async def read_whole_devices(
         pages.append((asked, page))
     count = int(waiting[0]) if len(waiting) else count
     return WholeDevices(count, [(asked[asked < count], page) for asked, page in pages if asked[0] < count])
+
+
+def rows_in(page: DevicePage, devices: Positions, keys: Sequence[ColumnKey]) -> RowsByDevice:
+    """The rows of the devices at some positions of a page, with some of its columns."""
+    counts = page.counts[devices].astype(np.int64)
+    is_prefix = devices[-1] == len(devices) - 1
+    chosen = slice(int(counts.sum())) if is_prefix else ranges(page.counts.cumsum()[devices] - counts, counts)
+    times = page.times[chosen]
+    is_chosen = np.zeros(len(page.times), np.bool_)
+    is_chosen[chosen] = True
+    columns: list[Column] = []
+    for key in keys:
+        check_no_wider(page.columns, key, is_chosen)
+        column = page.columns.get(key)
+        if column is None:
+            columns.append(empty_column(len(times), key[1]))
+        else:
+            columns.append(Column(column.values[chosen], None if column.valid is None else column.valid[chosen]))
+    return RowsByDevice(Rows(times, tuple(columns)), counts.cumsum())

@@ -1,0 +1,64 @@
+"""Reads many devices by one scan, for a caller that takes the rows of one device after the other."""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import NamedTuple
+
+import numpy as np
+
+from iotdb_cluster.server.query.operators.streams import Computed, Concat, RowStream, in_memory
+from iotdb_cluster.server.query.rows import Rows, empty_rows
+from iotdb_cluster.server.query.scan.routes import RouteFinder
+from iotdb_cluster.server.query.scan.whole_devices import Offers, read_whole_devices, rows_in
+from iotdb_cluster.storage.columns.blocks import ColumnKey
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.types.devices import DeviceScan, RowChoice
+
+
+class DeviceRead(NamedTuple):
+    device: str
+    columns: Sequence[ColumnKey]
+    alone: Callable[[int, int], RowStream]
+    """Opens the same rows between two times, if the device is too long for a batch."""
+
+
+class ReadAhead:
+    """Open the reads in their order, all for the same times. The first one begins a new round."""
+
+    def __init__(self, finder: RouteFinder, reads: Sequence[DeviceRead], bounds: Span) -> None:
+        self._finder = finder
+        self._reads = reads
+        self._bounds = bounds
+        self._offers = Offers()
+        self._ready: dict[int, Rows] = {}
+        self._done = 0
+        """The reads before this one are ready, were taken, or will be done alone."""
+
+    def open(self, number: int, first: int, last: int) -> RowStream:
+        """The rows of a read between two times. Some of them may have no value."""
+        types = tuple([data_type for _, data_type in self._reads[number].columns])
+        if not number:
+            self._done = 0
+
+        def streams() -> Iterator[RowStream]:
+            if number >= self._done:
+                yield Computed(types, [partial(self._read_from, number, first, last)])
+            rows = self._ready.pop(number, None)
+            yield self._reads[number].alone(first, last) if rows is None else in_memory(rows, types)
+
+        return Concat(types, streams())
+
+    async def _read_from(self, number: int, first: int, last: int) -> Rows:
+        offered: dict[str, DeviceRead] = {}
+        for read in self._reads[number : number + self._offers.count]:
+            if offered.setdefault(read.device, read) is not read:
+                break  # A scan names each device once.
+        names = frozenset(name for read in offered.values() for name, _ in read.columns)
+        scan = DeviceScan((), names, max(first, self._bounds[0]), min(last, self._bounds[1]), RowChoice.WITH_VALUES)
+        whole = await read_whole_devices(self._finder, list(offered), [scan], np.zeros(len(offered), np.int64))
+        for places, page in whole.pages:
+            for in_page, place in enumerate((number + places).tolist()):
+                self._ready[place] = rows_in(page, np.array([in_page]), self._reads[place].columns).rows
+        self._offers.note(whole.device_count, whole.share)
+        self._done = number + (whole.device_count or self._offers.skip())
+        return empty_rows(())
