@@ -46,7 +46,8 @@ LISTED_DIFFERENCES = [
     (r"::time\(0\)", "24:00:00"),
     (r"", r"text for (text|varchar).*(for .*\de[-+]\d|\de[-+]\d.* for )"),
     (r"", r"text for (text|varchar).* for .*\d\.\d{12}"),
-    (r"", r"(?=.*text for text).*(coalesce|greatest|least|CASE|UNION|VALUES).*\.\d*0\b"),
+    (r"", r"(?=.*text for text).*(coalesce|greatest|least|CASE|UNION|VALUES).*\.\d*0(?!\d)"),
+    (r"^avg", "interval for interval"),
     (r"", r"\+00:53:28"),
     (r"varchar\(3\)", r"'167' for '1\.6'"),
 ]

@@ -104,12 +104,13 @@ def _concat(node: exp.Concat | exp.ConcatWs, types: Types) -> exp.Expr:
 
 
 def _joined_array(node: exp.ArrayToString, types: Types) -> exp.Expr:
-    """DuckDB gives null for an array with nothing but nulls."""
+    """DuckDB gives null for an array with nothing but nulls, and takes a comma for a separator that is null."""
     kind = types.of(node.this)
     if kind is None or not kind.endswith("[]") or node.args.get("null") is not None:
         return node
     strings = _element_texts(node.this, kind)
-    return filled("array_to_string(list_filter(_0, lambda s: s IS NOT NULL), _1)", strings, node.expression)
+    joined = "CASE WHEN _1 IS NOT NULL THEN array_to_string(list_filter(_0, lambda s: s IS NOT NULL), _1) END"
+    return filled(joined, strings, node.expression)
 
 
 def _format(node: exp.Format, types: Types) -> exp.Expr:
