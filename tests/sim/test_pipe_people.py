@@ -133,7 +133,7 @@ class People:
         )
         self.sites.sleep(31)
 
-    # -- the recipes of docs/pipes.md ----------------------------------------------------------------------------------
+    # -- the recipes of docs/pipes.md and docs/standby.md --------------------------------------------------------------
 
     def send(self, **options):
         if self.active is self.main:

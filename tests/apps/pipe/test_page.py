@@ -1,4 +1,4 @@
-"""The examples of docs/pipes.md work. Each needs two clusters, and a sender does not exit by itself."""
+"""The examples of docs/pipes.md and docs/standby.md work. Each needs two clusters, and stops its own sender."""
 
 import pytest
 
@@ -15,7 +15,7 @@ from tests.sim.cluster.two_sites import saved_points
 
 pytestmark = pytest.mark.process
 
-PAGE = PROJECT / "docs" / "pipes.md"
+PAGES = [PROJECT / "docs" / name for name in ("pipes.md", "standby.md")]
 
 
 def count_by_hour(side):
@@ -27,7 +27,7 @@ def wait_for_counts(side, points):
 
 
 def example(tag):
-    (found,) = tagged_examples(PAGE, tag)
+    (found,) = [each for page in PAGES for each in tagged_examples(page, tag)]
     return found
 
 
@@ -39,8 +39,8 @@ def typed(edge, centre):
 
 def test_each_example_has_a_test():
     """tests/package/test_plant.py follows the recipe for the service."""
-    service = recipe(PAGE.name, "A pipe as a service")
-    blocks = [block for block in blocks_in(PAGE.read_text()) if block not in service]
+    service = recipe("pipes.md", "A pipe as a service")
+    blocks = [block for page in PAGES for block in blocks_in(page.read_text()) if block not in service]
     tags = {block.options[-1] for block in blocks if block.language != "text"}
     of_stations = {"first", "overwrite", "undo", "aside", "make-way", "proof", "mend", "centre", "station", "stations"}
     assert of_stations | {"standby", "over", "rescue", "turn", "back"} == tags
