@@ -67,8 +67,8 @@ replica_num: 1
 # Maximum size of a message.
 #frame_max_mb: 64
 
-# Maximum size of the large requests of clients that are in progress, besides one of any size. Further ones
-# wait. The default is lower with less than 8 GB of memory.
+# Maximum size of the large requests of clients that are in progress. Further ones wait. One request at a time
+# may exceed this limit. The default is lower with less than 8 GB of memory.
 #request_memory_limit_mb: 128
 
 # Maximum number of elements in all lists, maps and structs of one message.

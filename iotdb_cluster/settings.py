@@ -250,8 +250,8 @@ class Settings:
     frame_max_mb: int = NETWORK.setting(64, "Maximum size of a message.", _between(1, 1024))
     request_memory_limit_mb: int = NETWORK.setting(
         128,
-        "Maximum size of the large requests of clients that are in progress, besides one of any size. Further ones "
-        "wait. The default is lower with less than 8 GB of memory.",
+        "Maximum size of the large requests of clients that are in progress. Further ones wait. One request at a "
+        "time may exceed this limit. The default is lower with less than 8 GB of memory.",
         SIZE_MB,
     )
     element_max_count: int = NETWORK.setting(
