@@ -1,6 +1,7 @@
 """Each function, operator and cast has the value and the type that a real PostgreSQL gives it, also when they nest.
 
-The engine may refuse an expression. Any other difference must be one that docs/standard-sql.md lists.
+The engine may refuse an expression. Any other difference must be one that docs/standard-sql.md lists,
+or "Rare differences from PostgreSQL" in docs/internals/standard-sql.md.
 `FIRST=n` chooses the seed, and `EXPRESSIONS=n` the number of nested expressions. `-s` shows the counts and refusals.
 """
 
