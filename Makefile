@@ -239,6 +239,7 @@ bench-moves: $(VENV)/.has-test
 
 bench-peers: $(VENV)/.has-peers
 	$(BENCH) lines --nodes 1 --beside influxdb --beside questdb --seconds 2
+	$(BENCH) senders --nodes 1 --beside influxdb --seconds 3
 	$(BENCH) everyday --beside questdb
 	$(BENCH) rows --beside etcd --seconds 1.5
 	$(BENCH) mqtt

@@ -25,6 +25,14 @@ HEADLINES = (
         conditions="one client, 1,000 rows of 10 values in each request; varies widely between runs",
     ),
     Headline(
+        link="[Writes of Telegraf](#real-senders)",
+        workload="senders",
+        case="system metrics of 43 hosts, CPU ms",
+        system="1 node",
+        unit="ms of CPU time",
+        conditions="a request with the system metrics of 43 hosts, about 1,000 lines; with the gateway and the flush",
+    ),
+    Headline(
         link="[Writes of single rows](#single-rows)",
         workload="rows",
         case="single rows, rows/s",
