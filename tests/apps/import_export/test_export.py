@@ -104,6 +104,13 @@ def test_a_name_may_have_different_types_on_different_devices(run, session, file
     assert comes_back(run, session, database, query.format(database), file, *dialect)
 
 
+def test_numbers_of_different_types_keep_their_types(run, session):
+    for device, kind, value in ("a", "INT64", 7), ("b", "FLOAT", 0.1):
+        session.insert_tablet(f"root.numbers.{device}", ["x"], [kind], [1], [[value]])
+    query = "SELECT * FROM root.numbers.** ALIGN BY DEVICE"
+    assert comes_back(run, session, "root.numbers", query, "out.parquet", "--dialect", "current")
+
+
 def test_a_path_means_the_same_in_both_dialects(run, session):
     session.insert_tablet("root.both.d", ["x"], ["INT32"], [1], [[5]])
     run("export", "root.both", "path.json", "--todays-sql")

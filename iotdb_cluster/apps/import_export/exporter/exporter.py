@@ -3,7 +3,7 @@
 import json
 import shutil
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from itertools import chain
 from pathlib import Path
@@ -18,10 +18,9 @@ from iotdb_cluster.apps.import_export.exporter.mixed_types import split_by_types
 from iotdb_cluster.apps.import_export.exporter.target_file import TargetFile
 from iotdb_cluster.apps.import_export.guard import guarded_tables
 from iotdb_cluster.apps.import_export.tool_form import write_tool_csv
-from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import CommandRefused, RequestError
+from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.sql.times import time_literal
 from iotdb_cluster.system.new_files import make_directories, synced, write_file
@@ -156,17 +155,12 @@ def export_query(
 
 @contextmanager
 def _rows_of(session: Session, query: str) -> Iterator[tuple[pa.Schema, Iterator[pa.Table]]]:
-    with ExitStack() as opened:
-        try:
-            result = opened.enter_context(session.query(query))
-            result.keeps_bytes = True
-            found = result.schema, result.tables()
-        except RequestError as error:
-            split = None if is_transient(error) else split_by_types(session, query)
-            if split is None:
-                raise
-            found = split
-        yield found
+    if (split := split_by_types(session, query)) is not None:
+        yield split
+        return
+    with session.query(query) as result:
+        result.keeps_bytes = True
+        yield result.schema, result.tables()
 
 
 def select_of(path: str, precision: Precision, first: int | None = None, last: int | None = None) -> str:

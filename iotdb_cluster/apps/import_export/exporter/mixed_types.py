@@ -1,7 +1,8 @@
 """Exports a query by device whose devices have the same measurement with different types.
 
-A column of a result has one type, so the cluster refuses such a query. This runs one query for each set of devices
-that have the same series. A measurement then gets one column for each of its types, such as `x(INT32)` and `x(TEXT)`.
+A column of a result has one type. So the cluster converts numbers, whose types an import could not restore, and refuses
+other mixtures. This runs one query for each set of devices that have the same series. A measurement then gets one
+column for each of its types, such as `x(INT32)` and `x(TEXT)`.
 """
 
 import re
@@ -12,9 +13,11 @@ import pyarrow as pa
 
 from iotdb_cluster.apps.import_export.exporter.formats import DEVICE
 from iotdb_cluster.apps.import_export.importer.columns import WHOLE
+from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import type_name_of
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql.names import name_text, path_text
 from iotdb_cluster.types.paths import split_series, stored_node, stored_path
 
@@ -32,8 +35,13 @@ def split_by_types(session: Session, query: str) -> tuple[pa.Schema, Iterator[pa
     found = _BY_DEVICE.fullmatch(query)
     if found is None:
         return None
-    with session.query(f"{found['series']} WHERE time < 0 AND time > 0") as result:
-        time, *series = result.schema
+    try:
+        with session.query(f"{found['series']} WHERE time < 0 AND time > 0") as result:
+            time, *series = result.schema
+    except RequestError as error:
+        if is_transient(error):
+            raise
+        return None  # Some items, such as an alias, are valid only by device. The query itself tells what is wrong.
     if not all(each.name.startswith(WHOLE) for each in series):
         return None
     fields: dict[tuple[str, str], pa.Field] = {}

@@ -6,6 +6,10 @@ import numpy as np
 import pyarrow as pa
 
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ, to_timestamps
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow, column_to_arrow
+from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
+from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType
 
@@ -41,10 +45,9 @@ def stored_type(series_type: SeriesType) -> DataType:
 
 def column_type(series_types: Collection[SeriesType]) -> pa.DataType:
     """The type of a column with series of one family."""
-    types = {_FAMILIES[family_of(each)][each] for each in series_types}
-    if len(types) == 1:
-        return types.pop()
-    return pa.int64() if all(map(pa.types.is_integer, types)) else pa.float64()
+    common = common_type(series_types)
+    series_type = next(iter(series_types)) if common is None else common
+    return _FAMILIES[family_of(series_type)][series_type]
 
 
 def converted(stored: pa.Array, target: pa.DataType, precision: Precision) -> pa.Array:
@@ -57,8 +60,17 @@ def converted(stored: pa.Array, target: pa.DataType, precision: Precision) -> pa
         return _dates(stored)
     if target == pa.string():
         return _strings(stored)
-    # An INT64 beyond 2^53 is rounded if it shares a column with decimals.
     return stored.cast(target, safe=False)
+
+
+def as_doubles(numbers: pa.Array, own: DataType, name: str) -> pa.Array:
+    """Convert the numbers of a measurement that shares a column of doubles with other types."""
+    try:
+        column = in_common_type(column_from_arrow(pa.chunked_array([numbers]), own), own, DataType.DOUBLE, name)
+    except IntegerRounded as rounded:
+        remedy = "Leave out its device with a condition on tags or on device, and read that series in IoTDB's SQL"
+        raise PgError(SqlState.NUMERIC_VALUE_OUT_OF_RANGE, f"{rounded}. {remedy}") from None
+    return column_to_arrow(column, DataType.DOUBLE)
 
 
 def _dates(stored: pa.Array) -> pa.Array:

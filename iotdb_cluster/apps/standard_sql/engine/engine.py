@@ -267,6 +267,8 @@ class Engine:
             cause = statement.scan_error if statement else None
             if isinstance(cause, ClusterError):
                 raise pg_error_of(cause) from None
+            if isinstance(cause, PgError):
+                raise cause from None
             columns = (name for table in self._resolved.values() for name in table.schema.names)
             raise error_of(cause or error, columns) from cause or error
         except SqlglotError as error:

@@ -5,13 +5,26 @@ from collections.abc import Sequence
 import numpy as np
 
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
+from iotdb_cluster.server.query.functions.sql_types import stored_type
 from iotdb_cluster.server.query.operators.streams import Mapped, RowStream
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_column
-from iotdb_cluster.sql.expressions import Expression
+from iotdb_cluster.sql.expressions import Expression, text_of
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
 from iotdb_cluster.storage.columns.runs import Positions
+from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.schema import DataType
 
-Output = int | bytes | Expression | None
+
+@value
+class InCommonType:
+    """An expression whose numbers share their column with those of other types."""
+
+    expression: Expression
+
+
+Output = int | bytes | Expression | InCommonType | None
 """The source of a column: a column of the input, a label such as the device, an expression, or no values."""
 
 
@@ -47,7 +60,20 @@ def evaluated(
             columns.append(Column(texts))
         elif output is None:
             columns.append(empty_column(len(rows), data_type))
+        elif isinstance(output, InCommonType):
+            batch = batch or Batch(rows, layout, ends)
+            columns.append(_in_common_type(batch, layout, output.expression, data_type))
         else:
             batch = batch or Batch(rows, layout, ends)
             columns.append(batch.column(output, data_type))
     return Rows(rows.times, tuple(columns))
+
+
+def _in_common_type(batch: Batch, layout: Layout, expression: Expression, common: DataType) -> Column:
+    own = stored_type(expression, layout.kinds)
+    try:
+        return in_common_type(batch.column(expression), own, common, text_of(expression)[:200])
+    except IntegerRounded as rounded:
+        raise ExpressionRefused(
+            f"{rounded}. Select the INT64 series in a query of their own, or write CAST(... AS DOUBLE) to round them"
+        ) from None

@@ -44,6 +44,7 @@ from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, SortBy, TimeGroups
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import lists_in_hash_order
+from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import TAG, DataType, LogicalType
 
@@ -378,7 +379,7 @@ class _QueryBinder(ScopeBinder):
 
     def _of_parts(self, labels: Sequence[str], outputs: Outputs, scopes: Sequence[Scope]) -> BoundQuery:
         columns = [self._column(label, place, scopes) for place, label in enumerate(dict(outputs))]
-        return self._bound(labels, outputs, columns, scopes)
+        return self._bound(labels, outputs, columns, [_with_common_types(scope, columns) for scope in scopes])
 
     # ---- columns
 
@@ -405,19 +406,23 @@ class _QueryBinder(ScopeBinder):
         return outputs[offset : None if limit is None else offset + limit]
 
     def _column(self, label: str, place: int, scopes: Sequence[Scope]) -> OutputColumn:
-        """A column of the answer. Its type must be the same in all scopes."""
+        """A column of the answer. Its type must be the same in all scopes, unless all have numbers."""
         found: dict[SqlType, Scope] = {}
         for scope in scopes:
             output = scope.outputs[place]
             if output is not None and (kind := kind_of(output, scope.kinds)) is not None:
                 found.setdefault(kind, scope)
+        # INTO gives each target the type of its column, so it would silently change the types of copied series.
+        may_share = not self.rules.is_strict and not self.query.into
+        if may_share and (common := common_type(found)) is not None:
+            return OutputColumn(label, common)
         if len(found) > 1 and self.rules.orders_all_types:
             found = {stored_as(kind): scope for kind, scope in found.items()}
         if len(found) > 1:
             listed = " and ".join(f"{kind.name} in {'.'.join(each.labels)}" for kind, each in list(found.items())[:2])
             raise ExpressionRefused(
                 "ALIGN BY DEVICE: the data types of the same measurement column should be the same across devices. "
-                f"{label} is {listed}"
+                f"{label} is {listed}. Select these devices in separate queries"
             )
         only = next(iter(found), DataType.TEXT)
         return OutputColumn(label, stored_as(only), only if isinstance(only, LogicalType) else None)
@@ -430,6 +435,13 @@ class _QueryBinder(ScopeBinder):
         head, named = [OutputColumn(name, DataType.TEXT) for name in labels], {each.label: each for each in distinct}
         columns = (*head, *[named[label] for label, _ in outputs])
         return BoundQuery(self.query, columns, (*head, *distinct), tuple(scopes))
+
+
+def _with_common_types(scope: Scope, columns: Sequence[OutputColumn]) -> Scope:
+    """The scope with a note of the outputs that are numbers of another type than their columns."""
+    kinds = [None if output is None else kind_of(output, scope.kinds) for output in scope.outputs]
+    places = [at for at, kind in enumerate(kinds) if kind is not None and stored_as(kind) is not columns[at].data_type]
+    return replace(scope, converted=frozenset(places)) if places else scope
 
 
 def _by_label(outputs: Outputs, path_text: PathText, *taken: str) -> dict[str, Expression]:

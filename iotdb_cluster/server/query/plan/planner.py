@@ -14,7 +14,7 @@ from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates
-from iotdb_cluster.server.query.functions.sql_types import NUMBERS, kind_of, stored_as
+from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
 from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.operators.evaluate import evaluate, filter_rows
@@ -51,6 +51,7 @@ from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
 from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
+from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 
@@ -408,11 +409,13 @@ def _last_row(series: Iterable[PartialAggregates]) -> LastRow | None:
 
 
 def _type_of_key(scopes: Sequence[Scope], place: int) -> DataType:
-    """The type of a sort key. If devices have different numbers, it is DOUBLE."""
+    """The type of a sort key. If devices have different numbers, it is their common type."""
     kinds = {kind_of(key, scope.kinds) for scope in scopes if (key := scope.keys[place]) is not None}
     types = {stored_as(kind) for kind in kinds if kind is not None}
-    if len(types) > 1 and not NUMBERS.issuperset(types):
+    if (common := common_type(types)) is not None:
+        return common
+    if len(types) > 1:
         raise ExpressionRefused(
             f"a key of ORDER BY is {' and '.join(sorted(each.name for each in types))} in the devices"
         )
-    return DataType.DOUBLE if len(types) > 1 else next(iter(types), DataType.TEXT)
+    return next(iter(types), DataType.TEXT)

@@ -26,6 +26,7 @@ from iotdb_cluster.sql.expressions import (
 )
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import ConditionGroups, Query
+from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import ROOT, node_of, nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import DataType
 
@@ -223,9 +224,8 @@ class ScopeBinder:
 
 def _common_kind(kinds: Sequence[SqlType]) -> SqlType:
     """The type of merged series. A function that only takes numbers must refuse them if any has another type."""
-    if len(set(kinds)) == 1 or not NUMBERS.issuperset(kinds):
-        return next((kind for kind in kinds if kind not in NUMBERS), kinds[0])
-    return DataType.INT64 if set(kinds) == {DataType.INT32, DataType.INT64} else DataType.DOUBLE
+    common = common_type(kinds)
+    return next(kind for kind in kinds if kind not in NUMBERS) if common is None else common
 
 
 def has_aggregate(expression: Expression | None) -> bool:

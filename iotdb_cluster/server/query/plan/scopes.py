@@ -17,7 +17,7 @@ from iotdb_cluster.server.query.functions.partial_aggregates import Function
 from iotdb_cluster.server.query.functions.scalars import SPARSE
 from iotdb_cluster.server.query.functions.sql_types import SqlType
 from iotdb_cluster.server.query.functions.weighted import WEIGHTED, formula_of
-from iotdb_cluster.server.query.operators.evaluate import Output
+from iotdb_cluster.server.query.operators.evaluate import InCommonType, Output
 from iotdb_cluster.server.query.plan.pushdown import push_down
 from iotdb_cluster.server.query.predicates import Predicate, tested_positions
 from iotdb_cluster.server.query.remote.condition_bytes import MAX_DEPTH
@@ -67,6 +67,8 @@ class Scope:
     control: Expression | None = None
     having: Expression | None = None
     keys: tuple[Expression | None, ...] = ()
+    converted: frozenset[int] = frozenset()
+    """The places of the outputs whose column has a wider type, because other scopes have other numbers in it."""
 
     @cached_property
     def device(self) -> str | None:
@@ -107,6 +109,7 @@ class Scope:
             control=moved(self.control),
             having=moved(self.having),
             keys=tuple(map(moved, self.keys)),
+            converted=self.converted,
         )
 
     @cached_property
@@ -134,7 +137,13 @@ class Scope:
         """The sources of the labels, the outputs and the keys."""
         places: dict[Expression | None, int] = {name: place for place, name in enumerate(self.result_layout.names)}
         labels = [label.encode("utf-8", "surrogateescape") for label in self.labels]
-        return [*labels, *[places.get(each, each) for each in (*self.outputs, *self.keys)]]
+        # A key that is also an output is converted, too, so that rows are sorted by the numbers that they show.
+        converted = {self.outputs[place] for place in self.converted}
+        sources = [
+            InCommonType(each) if each is not None and each in converted else places.get(each, each)
+            for each in (*self.outputs, *self.keys)
+        ]
+        return [*labels, *sources]
 
     @cached_property
     def scanned(self) -> int | None:

@@ -14,8 +14,10 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_i
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Field, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import cast, without_parentheses
+from iotdb_cluster.storage.columns.mixed_numbers import is_same_as_float
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS, Condition, MeasurementTest
 from iotdb_cluster.types.filters import CompareOp
+from iotdb_cluster.types.schema import DataType
 
 Constant = bool | int | float | bytes
 
@@ -115,6 +117,9 @@ def _constant_for(value: object, operator: CompareOp, field: Field) -> Constant 
         is_plain = isinstance(value, str) and "\ufffd" not in value and len(value) <= _STRING_MAX_LENGTH
         return str(value).encode() if is_plain and operator in (CompareOp.EQ, CompareOp.NEQ) else None
     if isinstance(value, float):
+        # The nodes compare the bits of a FLOAT, but a column of doubles has its shortest decimal.
+        if DataType.FLOAT in field.series_types and field.type == pa.float64() and not is_same_as_float(value):
+            return None
         return value if not field.has_integers or abs(value) < _EXACT_IN_ANY_TYPE else None
     if not isinstance(value, int | Decimal) or not pa.types.is_integer(field.type):
         return None

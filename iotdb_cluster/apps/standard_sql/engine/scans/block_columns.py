@@ -7,7 +7,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from iotdb_cluster.apps.standard_sql.engine.column_types import converted
+from iotdb_cluster.apps.standard_sql.engine.column_types import as_doubles, converted
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Field
 from iotdb_cluster.apps.standard_sql.engine.times import to_timestamps
@@ -49,19 +49,23 @@ class BlockColumns:
         """Merge the columns that the block has for the stored types of a field."""
         keys = [key_for(data_type) for data_type in field.stored_types]
         mask = self._rows_with(field) if field.measurement in self._table.mixed_measurements else None
-        parts = [values for key in keys if (values := self.stored(key, target, mask)) is not None]
+        parts = [values for key in keys if (values := self.stored(key, target, mask, field.name)) is not None]
         if not parts:
             return None
         return parts[0] if len(parts) == 1 else pc.coalesce(*parts)
 
-    def stored(self, key: ColumnKey, target: pa.DataType, mask: pa.Array | None = None) -> pa.Array | None:
-        """A column of the block, with nulls where the mask is false."""
+    def stored(
+        self, key: ColumnKey, target: pa.DataType, mask: pa.Array | None = None, name: str = ""
+    ) -> pa.Array | None:
+        """A column of the block, with nulls where the mask is false. Errors call it by this name."""
         column = self._block.columns.get(key)
         if column is None:
             return None
         values = column_to_arrow(column, key[1], binary=True)
         if mask is not None:
             values = pc.if_else(mask, values, None)
+        if target == pa.float64() and key[1] in (DataType.INT64, DataType.FLOAT):
+            return as_doubles(values, key[1], name)
         return converted(values, target, self._table.precision)
 
     def batches(self, schema: pa.Schema, columns: Mapping[str, pa.Array | None]) -> Iterator[pa.RecordBatch]:

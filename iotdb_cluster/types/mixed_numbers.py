@@ -1,0 +1,18 @@
+"""The type of a column for series with one name (docs/data-model.md, "Mixed numbers")."""
+
+from collections.abc import Iterable
+
+from iotdb_cluster.types.schema import DataType, LogicalType
+
+_INTEGERS = frozenset({DataType.INT32, DataType.INT64})
+_NUMBERS = _INTEGERS | {DataType.FLOAT, DataType.DOUBLE}
+
+
+def common_type(types: Iterable[DataType | LogicalType]) -> DataType | None:
+    """The type of a column that numbers of these types share. None if there are none, or if one is no number."""
+    distinct = set(types)
+    if not distinct or not distinct <= _NUMBERS:
+        return None
+    if len(distinct) == 1:
+        return DataType(distinct.pop())
+    return DataType.INT64 if distinct == _INTEGERS else DataType.DOUBLE
