@@ -204,7 +204,9 @@ def test_parquet_takes_the_types_that_are_given(
     assert 0 == run("import", file, "--types", "x=FLOAT").exit_code
     assert ["FLOAT", "INT64"] == sorted(row["dataType"] for row in rows_of("SHOW TIMESERIES root.typed.d"))
     refused = run("import", file, "--types", "y=INT32")
-    assert "root.typed.d.y is INT64 in the cluster, not INT32. For another type, see" in str(refused.exception)
+    assert "'1099511627776' is not of type INT32" in str(refused.exception)
+    refused = run("import", file, "--types", "y=FLOAT")
+    assert "root.typed.d.y is INT64 in the cluster, not FLOAT. For another type, see" in str(refused.exception)
     pq.write_table(pa.table({"time": [1], "root.typed.e.y": [2**40]}), file)
     refused = run("import", file, "--types", "y=INT32")
     assert "row 1, column 'root.typed.e.y': '1099511627776' is not of type INT32" in str(refused.exception)

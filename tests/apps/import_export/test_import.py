@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from typer.testing import CliRunner, Result
 
@@ -219,3 +221,30 @@ def test_a_wrong_option_says_nothing_of_an_earlier_import(run: Run) -> None:
     Path("x.csv.import-state").write_text("{}")
     refused = run("import", "x.csv", "--types", "x=NUMBER")
     assert (1, "") == (refused.exit_code, refused.stderr)
+
+
+@pytest.mark.parametrize("file", ["before.csv", "before.parquet"])
+def test_an_export_from_before_a_widening_is_taken(run: Run, file: str) -> None:
+    database = f"root.widened_{file[7:]}"
+    Path("first.csv").write_text(f"time,{database}.d.i(INT32),{database}.d.f(FLOAT)\n1,20,-999.9\n")
+    run("import", "first.csv")
+    run("export", f"{database}.d", file, "--typed-header")
+    run("sql", "-e", ";".join(f"ALTER TIMESERIES {database}.d.{name} SET DATA TYPE DOUBLE" for name in "if"))
+    widened = rows(run, f"SELECT i, f FROM {database}.d")
+    assert "2 points\n" == run("import", file).stdout
+    assert {"DOUBLE"} == set(types(run, database).values())
+    assert widened == rows(run, f"SELECT i, f FROM {database}.d")
+
+
+def test_files_with_different_types_of_numbers_make_one_series_that_rounds_no_integer(run: Run) -> None:
+    Path("a.csv").write_text("time,root.both.d.x(INT32)\n1,16777217\n")
+    Path("b.csv").write_text("time,root.both.d.x(FLOAT)\n2,0.5\n")
+    Path("c.csv").write_text(f"time,root.both.d.x(INT64)\n3,{2**53 + 1}\n")
+    pq.write_table(pa.table({"time": [4], "root.both.d.x": [2**53 + 1]}), "d.parquet")
+    Path("e.csv").write_text("time,root.both.d.x\n2,0.5\n")
+    assert "would round its integers" in str(run("import", "b.csv", "c.csv").exception)
+    assert str(2**53 + 1) in str(run("import", "e.csv", "d.parquet").exception)
+    assert 0 == run("import", "a.csv", "b.csv").exit_code
+    for large in ("c.csv", "d.parquet"):
+        assert 0 != run("import", large).exit_code
+    assert [16777217, 0.5] == [row["root.both.d.x"] for row in rows(run, "SELECT x FROM root.both.d")]

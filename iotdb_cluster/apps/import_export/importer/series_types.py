@@ -14,12 +14,13 @@ from iotdb_cluster.apps.import_export.importer.survey import ColumnSurvey, Surve
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import DECIMALS
+from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import name_of, path_above, split_series
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.widening import can_widen
 
 _WIDTH = ("BOOLEAN", "INT32", "DATE", "FLOAT", "DOUBLE", "INT64", "TIMESTAMP", "TEXT", "STRING", "BLOB")
-"""If files differ, the later type is tried. A value that does not fit is refused."""
+"""If files differ in more than their type of numbers, the later type is tried. What does not fit is refused."""
 _USUAL_DECIMAL = {",": ".", ";": ","}
 """The decimal mark that comes with a separator."""
 _OTHER = {".": ",", ",": "."}
@@ -36,12 +37,15 @@ class SeriesTypes:
         self.needs_check = False
         """Only reading shows whether all values fit their types."""
         self._detected: dict[str, str] = {}
+        self._given: dict[str, str] = {}
         for survey in surveys:
             for column in survey.columns:
                 for key, name in enumerate(_detected_types(survey, column)):
                     if name:
                         series = column.series_of(survey.reader.keys[key])
-                        self._detected[series] = max(name, self._detected.get(series, name), key=_WIDTH.index)
+                        self._detected[series] = _type_for_both(name, self._detected.get(series, name))
+                        if given := given_type(survey, column, key):
+                            self._given[series] = _type_for_both(given, self._given.get(series, given))
         all_series = {column.series_of(key) for each in surveys for column in each.columns for key in each.reader.keys}
         self.existing = _existing_types(session, all_series) if session else {}
         unknown = set(surveys[0].reader.layout.types) if surveys else set()
@@ -84,14 +88,22 @@ class SeriesTypes:
             wider = (
                 f"; --types '{shown(column.heading)}={own}' would hold all values" if own not in ("", "TEXT") else ""
             )
-            return given or (self._detected.get(series, "") if kinds else ""), wider
+            name = given or (self._detected.get(series, "") if kinds else "")
+            if _is_narrower(given, common := self._given.get(series, given)):
+                name = common
+            if name == "DOUBLE" and (given or own) == "INT64" and kinds & kind.BEYOND_DOUBLE:
+                self.problems.append(
+                    f"column '{shown(column.heading)}': {path_text(series)} has decimals in another file, and DOUBLE "
+                    f"would round its integers beyond 2^53; --types '{shown(column.heading)}=DOUBLE' accepts that"
+                )
+            return name, wider
         advice = _type_change(series, there, given or own)
-        if kinds and given and STORED_AS[given] is not there:
+        if kinds and given and STORED_AS[given] is not there and not _is_narrower(given, there.name):
             problem = (
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} in the cluster, not {given}"
             )
             self.problems.append(f"{problem}. {advice}")
-        if own == "INT64" and kinds & kind.BEYOND_DOUBLE and there in DECIMALS and not given:
+        if own == "INT64" and kinds & kind.BEYOND_DOUBLE and there in DECIMALS and given in ("", "INT64"):
             self.problems.append(
                 f"column '{shown(column.heading)}': {path_text(series)} is {there.name} and would round its integers "
                 f"beyond 2^53; --types '{shown(column.heading)}={there.name}' accepts that. {advice}"
@@ -129,6 +141,23 @@ def given_type(survey: Survey, column: ValueColumn, key: int) -> str:
     """The type that an option or the heading gives to a series; empty for none."""
     types, row = survey.reader.layout.types, survey.reader.keys[key]
     return types.get(column.series_of(row)) or types.get(name_of(row.measurement)) or column.given
+
+
+def _common_name(*names: str) -> str:
+    """The name of the type that numbers of these types share. Empty if one of them is no number."""
+    are_plain = all(name in DataType.__members__ for name in names)
+    common = common_type([DataType[name] for name in names]) if are_plain else None
+    return "" if common is None else common.name
+
+
+def _type_for_both(one: str, other: str) -> str:
+    """The type of a new series that two files have."""
+    return _common_name(one, other) or max(one, other, key=_WIDTH.index)
+
+
+def _is_narrower(name: str, other: str) -> bool:
+    """True if a series of the other type takes these numbers, as it does after a widening."""
+    return name != other and bool(other) and _common_name(name, other) == other
 
 
 def _detected_types(survey: Survey, column: ValueColumn) -> list[str]:
