@@ -1,6 +1,5 @@
 """The files of a published copy: one schema for a database, and one Parquet file for each day in UTC."""
 
-from collections import Counter
 from collections.abc import Container, Iterable, Iterator
 from datetime import date, timedelta
 from itertools import chain, count, pairwise
@@ -9,8 +8,10 @@ from typing import Any, BinaryIO
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
+from iotdb_cluster.apps.backup.day_columns import RESERVED_NAMES, column_names, free_name, shared_columns
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
 from iotdb_cluster.client.tables.arrow import in_pieces
 from iotdb_cluster.storage.columns.arrow_arrays import (
@@ -23,10 +24,11 @@ from iotdb_cluster.storage.columns.arrow_arrays import (
 )
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.frames import Column
+from iotdb_cluster.storage.columns.mixed_numbers import in_common_type
 from iotdb_cluster.storage.columns.widening import with_moved_values
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.types.paths import name_of, node_of, split_series
+from iotdb_cluster.types.paths import node_of, split_series
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
 from iotdb_cluster.types.widening import former_types, wider_types
@@ -58,10 +60,11 @@ def day_of(directory: str) -> int | None:
 
 
 class DayFormat:
-    """The columns of a database: `device`, `time`, one for each name and type of a measurement, and one for each tag.
+    """The columns of a database: `device`, `time`, those of the measurements, and one for each tag.
 
     `earlier` is the schema of published rows that stay, even if their series are gone. Its `widened` columns are
-    left out, and their values go into the columns of the wider types.
+    left out, and their values go into the columns of the wider types. `published` is the schema whose names are
+    kept. The integers of the measurements in `exact` share no column, because it would round one of them.
     """
 
     def __init__(
@@ -71,15 +74,20 @@ class DayFormat:
         precision: Precision,
         earlier: Any = None,
         widened: Container[ColumnKey] = (),
+        published: Any = None,
+        exact: Iterable[str] = (),
     ) -> None:
         self.precision = precision
         self.tags = tags
         self._wide_keys: set[ColumnKey] = set()
         self._types: dict[ColumnKey, Any] = {}
+        apart = {(name, DataType.INT64) for name in exact}
         for one in series:
             key = split_series(one.path)[1], one.data_type
             is_binary = one.logical_type is LogicalType.BLOB
             self._add_column(key, is_binary=is_binary)
+            if one.logical_type is not None:
+                apart.add(key)
             if former_types(one.data_type, one.props):
                 self._wide_keys.add(key)
         tag_keys = set(tags.keys)
@@ -88,22 +96,26 @@ class DayFormat:
             for key, name in self._measurements_in(earlier).items():
                 if key not in widened:
                     self._add_column(key, is_binary=earlier.field(name).type == pa.binary())
-        self._types, self._tag_keys = dict(sorted(self._types.items())), sorted(tag_keys)
-        self.schema = self._schema()
+        self._tag_keys = sorted(tag_keys)
+        published_names = {} if published is None else self._measurements_in(published)
+        self._columns = shared_columns(self._types, published_names, apart)
+        """The columns of the measurements, each with the types of its series."""
+        for key in self._columns:
+            self._add_column(key, is_binary=False)
+        self.schema = self._schema(column_names(self._columns, published_names))
         self.rows_in_memory = max(1, CELLS_IN_MEMORY // len(self.schema))
 
     def _add_column(self, key: ColumnKey, *, is_binary: bool) -> None:
         self._types[key] = pa.binary() if is_binary else self._types.get(key, ARROW[key[1]])
 
-    def _schema(self) -> Any:
-        names = list(_distinct_names(list(self._types)))
+    def _schema(self, names: list[str]) -> Any:
         fields = [pa.field("device", pa.string()), pa.field("time", time_type(self.precision))]
-        for name, ((node, _), kind) in zip(names, self._types.items(), strict=True):
-            fields.append(pa.field(name, kind, metadata={_MEASUREMENT: node}))
+        for name, key in zip(names, self._columns, strict=True):
+            fields.append(pa.field(name, self._types[key], metadata={_MEASUREMENT: key[0]}))
         # A tag never changes the name of a measurement's column.
-        taken = {*_FIXED, "date", *map(str.lower, names)}
+        taken = {*RESERVED_NAMES, *map(str.lower, names)}
         for key in self._tag_keys:
-            name = _free_name(f"{key}_TAG" if key.lower() in taken else key, taken)
+            name = free_name(f"{key}_TAG" if key.lower() in taken else key, taken)
             fields.append(pa.field(name, pa.string(), metadata={_TAG: key}))
         return pa.schema(fields)
 
@@ -128,11 +140,26 @@ class DayFormat:
     def _table_of(self, rows: DeviceRows) -> Any:
         device_of_row = np.repeat(np.arange(len(rows.devices)), rows.counts)
         arrays = [pa.array(rows.devices, pa.string()).take(device_of_row), times_to_arrow(rows.times, self.precision)]
-        for key, kind in self._types.items():
-            arrays.append(_array(rows.columns[key], key[1], kind) if key in rows.columns else pa.nulls(len(rows), kind))
+        arrays += [self._array_of(rows, key) for key in self._columns]
         tags = [self.tags.of(device) for device in rows.devices]
         arrays += [pa.array([own.get(key) for own in tags], pa.string()).take(device_of_row) for key in self._tag_keys]
         return pa.Table.from_arrays(arrays, schema=self.schema)
+
+    def _array_of(self, rows: DeviceRows, key: ColumnKey) -> Any:
+        """The values of a column. Raises `IntegerRounded`.
+
+        A row that was published before may have a value in two types. The column's own type has the newer one.
+        """
+        name, common = key
+        kind = self._types[key]
+        parts = [
+            _array(in_common_type(rows.columns[name, own], own, common, name), common, kind)
+            for own in dict.fromkeys([common, *self._columns[key]])
+            if (name, own) in rows.columns
+        ]
+        if not parts:
+            return pa.nulls(len(rows), kind)
+        return parts[0] if len(parts) == 1 else pc.coalesce(*parts)
 
     def write(self, day: int, tables: Iterable[Any], file: BinaryIO) -> int:
         """Returns the number of rows. Equal rows give equal bytes, however they are divided into tables."""
@@ -174,6 +201,14 @@ class DayFormat:
             if key not in self._types and any((key[0], wider) in self._wide_keys for wider in wider_types(key[1]))
         }
 
+    def integers_among_doubles(self, earlier: Any) -> dict[ColumnKey, str]:
+        """The names of the INT64 columns of a published file whose values would go into a column of doubles now."""
+        return {
+            key: name
+            for key, name in self._measurements_in(earlier).items()
+            if key[1] is DataType.INT64 and key not in self._columns and (key[0], DataType.DOUBLE) in self._columns
+        }
+
     def _measurements_in(self, schema: Any) -> dict[ColumnKey, str]:
         """The name of each measurement's column in a published file."""
         found: dict[ColumnKey, str] = {}
@@ -192,23 +227,6 @@ class DayFormat:
 def _tags_in(schema: Any) -> dict[str, str]:
     """The name of each tag's column in a published file."""
     return {field.metadata[_TAG].decode(): field.name for field in schema if _TAG in (field.metadata or {})}
-
-
-def _distinct_names(keys: list[ColumnKey]) -> Iterator[str]:
-    """Add the type to a name that several columns share. Spark and DuckDB ignore the case of letters."""
-    users = Counter([*_FIXED, "date", *(name_of(node).lower() for node, _ in keys)])
-    taken = set(users)
-    for node, data_type in keys:
-        name = name_of(node)
-        yield _free_name(f"{name}_{data_type.name}", taken) if users[name.lower()] > 1 else name
-
-
-def _free_name(wanted: str, taken: set[str]) -> str:
-    """Take a name, or else the first free one with a number. `taken` is in lower case."""
-    choices = chain([wanted], (f"{wanted}_{number}" for number in count(2)))
-    name = next(each for each in choices if each.lower() not in taken)
-    taken.add(name.lower())
-    return name
 
 
 def _array(column: Column, data_type: DataType, kind: Any) -> Any:

@@ -17,7 +17,7 @@ from iotdb_cluster.apps.backup.places import Place
 from iotdb_cluster.apps.backup.rows import interleaved
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.arrow_arrays import column_from_arrow
-from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.blocks import DeviceRows
 from iotdb_cluster.storage.columns.widening import are_rounded
 from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.ttl_rules import expired_for
@@ -28,21 +28,35 @@ def published_schema(place: Place, path: str) -> Any:
         return file.schema_arrow
 
 
-def widened_columns(place: Place, paths: Sequence[str], form: DayFormat) -> set[ColumnKey]:
-    """The columns of some published files that can follow their widened series. `form` has only the live series.
-
-    The cluster has not checked the integers that had expired. A column with one that would be rounded stays.
-    """
-    widened = set(form.outdated_columns(published_schema(place, paths[0])))
+def readable_schema(place: Place, paths: Iterable[str]) -> Any:
+    """The schema of the first of some published files that is whole, or None. A run replaces the damaged ones."""
     for path in paths:
-        if all(data_type is not DataType.INT64 for _, data_type in widened):
+        place.fetch(path)
+        try:
+            return pq.read_schema(place.disk.root / path)
+        except (pa.ArrowException, OSError):
+            continue
+        finally:
+            place.release(path)
+    return None
+
+
+def rounded_measurements(place: Place, paths: Sequence[str], form: DayFormat) -> set[str]:
+    """The measurements of which some published files have an integer that this format would round.
+
+    The cluster has not checked the integers that had expired. All files are checked before any is replaced, because
+    the oldest one tells the next run which columns exist.
+    """
+    unchecked = {node for node, _ in form.integers_among_doubles(published_schema(place, paths[0]))}
+    rounded: set[str] = set()
+    for path in paths:
+        if unchecked <= rounded:
             break
         with _opened(place, path) as file:
-            for key, name in form.outdated_columns(file.schema_arrow).items():
-                if key[1] is DataType.INT64 and _has_rounded(file, name):
-                    widened.discard(key)
+            columns = form.integers_among_doubles(file.schema_arrow)
+            rounded.update(node for (node, _), name in columns.items() if _has_rounded(file, name))
         place.release(path)
-    return widened
+    return rounded
 
 
 def _has_rounded(file: Any, name: str) -> bool:

@@ -4,14 +4,19 @@ A day is made again if a data file or a deletion that concerns it is new or gone
 """
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 from iotdb_cluster.apps.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, DayFormat, by_day
 from iotdb_cluster.apps.backup.device_tags import DeviceTags
-from iotdb_cluster.apps.backup.expired_points import published_schema, widened_columns, with_expired_rows
+from iotdb_cluster.apps.backup.expired_points import (
+    published_schema,
+    readable_schema,
+    rounded_measurements,
+    with_expired_rows,
+)
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part, expired_times, losses_in
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
@@ -21,11 +26,14 @@ from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.cluster.metagroup.derived.continuous_queries import latest_expiry
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.blocks import DeviceRows
+from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.schema import DataType
 from iotdb_cluster.types.wording import counted
 
 WINDOW_BYTES = 256 << 20
@@ -44,6 +52,8 @@ class _Update:
     days: set[int]
     """The days that have a file."""
     changed: set[int] = field(default_factory=set)
+    exact: set[str] = field(default_factory=set)
+    """The measurements that were found to have an integer that a column of doubles would round."""
 
     def may_have_expired_rows(self, day: int) -> bool:
         return day in self.days and day <= _last_expired_day(self.expired, self.form)
@@ -85,9 +95,26 @@ class Publisher:
         return self.source.state.cluster_id.hex()
 
     def _update(self, changed: set[int], path: str, parts: Sequence[OfferedPart]) -> None:
+        """Integers are checked while they are written. One that would be rounded makes the database begin again."""
+        update, new_form = self._prepare(path, parts, self.copy.records.get(path, Record()))
+        update.changed = changed
+        while True:
+            try:
+                self._make_days(update, parts)
+                break
+            except IntegerRounded as rounded:
+                assert rounded.name not in update.exact, "such integers have a column of their own"
+                update.exact.add(rounded.name)
+                update.form = new_form(exact=update.exact)
+        for name in sorted(update.exact):
+            self.progress.say(
+                f"{path}: {name_of(name)} has integers that a column of decimals would round. So its INT64 series and "
+                "its other numbers have a column each"
+            )
+
+    def _make_days(self, update: _Update, parts: Sequence[OfferedPart]) -> None:
+        path, form = update.path, update.form
         before = self.copy.records.get(path, Record())
-        update = self._prepare(path, parts, before)
-        update.changed, form = changed, update.form
         for loss in sorted(losses_in(parts)):
             if not self.copy.knows(loss):
                 self._save_last_copy(update, loss)
@@ -119,17 +146,30 @@ class Publisher:
         nodes = sorted(self.source.preferred.items())
         self.copy.save(path, Record(self._cluster, nodes, inputs, sorted(update.days), [], columns, update.expired))
 
-    def _prepare(self, path: str, parts: Sequence[Part], before: Record) -> _Update:
+    def _prepare(self, path: str, parts: Sequence[Part], before: Record) -> tuple[_Update, Callable[..., DayFormat]]:
+        """Also returns a function that makes the format again for other `exact` measurements."""
         copy, state = self.copy, self.source.state
         series = [one.schema for part in parts for database in part.content.databases for one in database.series]
         new_form = partial(DayFormat, series, DeviceTags(runs_in(parts), state.tag_keys), state.precision)
         expired = latest_expiry(before.expired, expired_times(state, path, parts)) if copy.keeps_expired else {}
         update = _Update(path, new_form(), expired, copy.days_of(path))
-        # All days have the same columns. After an interrupted run, the oldest day still has those of the kept rows.
-        if kept := [copy.path_of(path, day) for day in sorted(update.days) if update.may_have_expired_rows(day)]:
-            widened = widened_columns(copy.place, kept, update.form)
-            update.form = new_form(published_schema(copy.place, kept[0]), widened)
-        return update
+        files = {day: copy.path_of(path, day) for day in sorted(update.days)}
+        kept = [file for day, file in files.items() if update.may_have_expired_rows(day)]
+        if not kept:
+            # Usually the columns are those of the last run, and no file needs to be fetched to learn their names.
+            is_same = self._columns_digest(path, update.form, parts) == before.columns
+            published = update.form.schema if is_same else readable_schema(copy.place, files.values())
+            new_form = partial(new_form, published=published)
+        else:
+            # All days have the same columns. After an interrupted run, the oldest day still has those of the kept rows.
+            published = published_schema(copy.place, kept[0])
+            outdated = update.form.outdated_columns(published)
+            widened = {key for key in outdated if key[1] is not DataType.INT64}
+            update.exact = rounded_measurements(copy.place, kept, new_form(published, outdated, published))
+            widened.update(key for key in outdated if key[0] not in update.exact)
+            new_form = partial(new_form, published, widened, published)
+        update.form = new_form(exact=update.exact)
+        return update, new_form
 
     def _save_last_copy(self, update: _Update, loss: FileLoss) -> None:
         lost_days = [(update.form.day_at(span.first), update.form.day_at(span.last)) for span in loss.spans]

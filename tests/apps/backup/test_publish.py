@@ -70,7 +70,7 @@ def test_all_days_of_a_database_have_one_schema(server, dest):
     (schema,) = {pq.read_schema(file) for file in files}
     assert {
         "device": "string", "time": "timestamp[ms, tz=UTC]", "force_FLOAT": "float", "force_INT64": "int64",
-        "Date_DOUBLE": "double", "device_TEXT": "string", "OK_BOOLEAN": "bool", "ok_BOOLEAN_2": "bool", "°C": "double",
+        "Date_DOUBLE": "double", "device_TEXT": "string", "OK_BOOLEAN": "bool", "ok": "bool", "°C": "double",
         "day": "int32", "photo": "binary", "gone": "string", "note": "string", "unused": "int32",
     } == {field.name: str(field.type) for field in schema}  # fmt: skip
     assert {"ZSTD"} == {pq.read_metadata(file).row_group(0).column(1).compression for file in files}
@@ -180,7 +180,7 @@ def test_keep_expired_keeps_whole_and_partial_days_through_changes_of_the_schema
     server.sql("UNSET TTL TO root.a", "DELETE TIMESERIES root.a.gone.g")
     server.sql(f"INSERT INTO root.a.new(time, v) VALUES ({now}, 'text')")
     server.run("publish", dest)
-    found = in_duckdb(dest / "root.a", "device, v_DOUBLE, v_TEXT, g, site")
+    found = in_duckdb(dest / "root.a", "device, v, v_TEXT, g, site")
     assert kept == [row[:2] for row in found if row[1]]
     assert [("root.a.gone", None, None, 9, "ulm"), ("root.a.new", None, "text", None, None)] == [
         row for row in found if not row[1]
@@ -188,7 +188,7 @@ def test_keep_expired_keeps_whole_and_partial_days_through_changes_of_the_schema
     assert "0 changed" in server.run("publish", dest)
 
     assert "root.a: 2 days" in server.run("publish", dest, "--no-keep-expired")
-    assert [(2,), (3,), (3,), (20,), (None,)] == in_duckdb(dest / "root.a", "v_DOUBLE")
+    assert [(2,), (3,), (3,), (20,), (None,)] == in_duckdb(dest / "root.a", "v")
 
 
 def test_keep_expired_takes_over_an_earlier_copy_and_outlives_a_damaged_record_and_a_drop(server, dest):

@@ -2,9 +2,13 @@
 
 import time
 
+import pyarrow.parquet as pq
 import pytest
 
+from iotdb_cluster.apps.backup import day_files
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
+from iotdb_cluster.apps.backup.publishing import Publisher
+from iotdb_cluster.errors import CommandRefused
 from tests.apps.backup.conftest import command
 from tests.apps.backup.published import DAY, in_duckdb
 
@@ -70,13 +74,24 @@ def test_a_merge_replaces_no_point_of_a_series_that_is_widened_meanwhile(server,
 
 def test_a_published_copy_follows_each_widening(server, dest):
     server.run("publish", dest)
-    for device, counts in (("d", (6, 3)), ("e", (3, 6))):
+    for device in "de*":
         server.sql(WIDEN.format(device))
         server.run("publish", dest)
-        assert [counts] == in_duckdb(dest / "root.a", "count(v_INT64), count(v_DOUBLE)")
+        assert [(9, "DOUBLE")] == in_duckdb(dest / "root.a", "count(v), min(typeof(v))")
+
+
+def test_columns_that_were_published_side_by_side_stay_so(server, dest, monkeypatch):
+    server.sql(WIDEN.format("d"))
+    with monkeypatch.context() as as_in_0_6:
+        as_in_0_6.setattr(day_files, "shared_columns", lambda keys, *_: {key: [key[1]] for key in sorted(keys)})
+        server.run("publish", dest)
+    assert "0 changed" in server.run("publish", dest)
+    server.sql(WIDEN.format("e"))
+    server.run("publish", dest)
+    assert [(3, 6)] == in_duckdb(dest / "root.a", "count(v_INT64), count(v_DOUBLE)")
     server.sql(WIDEN.format("*"))
     server.run("publish", dest)
-    assert [(9, "DOUBLE")] == in_duckdb(dest / "root.a", "count(v), min(typeof(v))")
+    assert [(9,)] == in_duckdb(dest / "root.a", "count(v_DOUBLE)")
 
 
 def test_expired_points_follow_their_column_unless_one_would_be_rounded(server, dest):
@@ -86,5 +101,59 @@ def test_expired_points_follow_their_column_unless_one_would_be_rounded(server, 
     server.sql("SET TTL TO root.a 1d", "ALTER TIMESERIES root.a.** SET DATA TYPE DOUBLE")
     server.sql(f"INSERT INTO root.a.d(time, v, id) VALUES ({now}, 0.5, 0.5)")
     server.run("publish", dest)
-    assert [(10, 0.5, 2**53 + 1, 0.5)] == in_duckdb(dest / "root.a", "count(v), min(v), max(id_INT64), max(id_DOUBLE)")
+    assert [(10, 0.5, 2**53 + 1, 0.5)] == in_duckdb(dest / "root.a", "count(v), min(v), max(id), max(id_DOUBLE)")
     assert "0 changed" in server.run("publish", dest)
+
+
+def columns_of(dest):
+    (schema,) = {pq.read_schema(file) for file in dest.glob("root.m/*/*")}
+    return {field.name: str(field.type) for field in list(schema)[2:]}
+
+
+def insert(server, device, data_type, value, day=0):
+    with server.session() as session:
+        session.insert_tablet(f"root.m.{device}", ["v"], [data_type], [day * DAY], [[value]])
+
+
+def test_a_published_column_keeps_its_name_whichever_types_come(server, tmp_path):
+    dest = tmp_path / "copy"
+    for device, data_type, value, columns in [
+        ("a", "INT32", 2**24 + 1, {"v": "int32"}),
+        ("b", "INT64", 2**40, {"v": "int64"}),
+        ("c", "FLOAT", -999.9, {"v": "double"}),
+        ("d", "TEXT", "off", {"v": "double", "v_TEXT": "string"}),
+    ]:
+        insert(server, device, data_type, value)
+        server.run("publish", dest)
+        assert columns == columns_of(dest)
+    assert [(-999.9,), (2**24 + 1,), (2**40,), (None,)] == in_duckdb(dest / "root.m", "v")
+
+    insert(server, "b", "INT64", 2**53 + 1, day=1)
+    done = command("publish", dest, "--node", server.address)
+    assert 0 == done.status and "v has integers that a column of decimals would round" in done.err
+    assert {"v": "double", "v_INT64": "int64", "v_TEXT": "string"} == columns_of(dest)
+    assert [(2, 2**53 + 1)] == in_duckdb(dest / "root.m", "count(v), max(v_INT64)")
+    assert "root.m: 2 days, 0 changed\n" == server.run("publish", dest)
+
+
+def test_an_expired_integer_is_not_rounded_for_a_new_device_after_an_interrupted_run(server, tmp_path, monkeypatch):
+    dest = tmp_path / "copy"
+    insert(server, "a", "INT64", 1)
+    insert(server, "a", "INT64", 2**53 + 1, day=1)
+    server.run("publish", dest, "--keep-expired")
+    server.sql("SET TTL TO root.m 1d")
+    server.run("publish", dest)
+    server.sql("DELETE TIMESERIES root.m.a.v")
+    insert(server, "b", "DOUBLE", 0.5, day=time.time_ns() // 10**6 // DAY + 1)
+    make_day = Publisher._make_day
+
+    def only_first_day(publisher, update, day, tables):
+        if day > 0:
+            raise CommandRefused("interrupted")
+        make_day(publisher, update, day, tables)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(Publisher, "_make_day", only_first_day)
+        assert "interrupted" in server.refusal("publish", dest)
+    server.run("publish", dest)
+    assert [(2, 2**53 + 1, 0.5)] == in_duckdb(dest / "root.m", "count(v), max(v), max(v_DOUBLE)")
