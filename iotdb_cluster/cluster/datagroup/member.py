@@ -67,6 +67,8 @@ class NodeHooks:
     """Returns the database of a path, according to the applied meta log."""
     generation_of: Callable[[str], Generation | None]
     """Returns the generation of a database in the applied meta log, or None if it does not exist."""
+    table_of: Callable[[str], str | None]
+    """Returns the path of a device without its tag values, or None if it has no tags."""
     slot_map: Callable[[], SlotMap]
     splits: Callable[[GroupId], Mapping[str, BucketSplit]]
     """How a group must divide its files for the planned moves."""
@@ -122,6 +124,9 @@ class DataGroupMember(RaftMember):
             entry_max_bytes=context.settings.frame_max_mb * MIB - CALL_MAX_BYTES,
             generation_of=hooks.generation_of,
             series_allowance=self._series_allowance,
+            table_of=hooks.table_of,
+            kinds_below=store.kinds_below,
+            has_widened_series=store.has_widened_series,
         )
         self._hooks = hooks
         self._offering = Lock()

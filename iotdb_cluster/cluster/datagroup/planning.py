@@ -5,7 +5,7 @@ the log alone.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar, cast
 
 from iotdb_cluster.cluster.datagroup.block_planning import BlockPlanner, PreparedBlock
@@ -13,6 +13,7 @@ from iotdb_cluster.cluster.datagroup.entries import routed
 from iotdb_cluster.cluster.datagroup.generations import other_generation
 from iotdb_cluster.cluster.datagroup.series_limit import NO_LIMIT, Allowance, SeriesBudget
 from iotdb_cluster.cluster.datagroup.sparse_planning import SparsePlanner
+from iotdb_cluster.cluster.datagroup.widened_fields import Kinds, wide_creations, with_created
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import (
     PathNotFound,
@@ -205,6 +206,9 @@ class Planner:
     generation_of: Callable[[str], Generation | None] = lambda _: OLD_GENERATION
     """The generation of a result of `database_of`. Both follow the meta log."""
     series_allowance: Callable[[], Allowance] = lambda: NO_LIMIT
+    table_of: Callable[[str], str | None] = lambda _: None
+    kinds_below: Callable[[str], Kinds] = lambda _: ()
+    has_widened_series: Callable[[], bool] = lambda: False
 
     def prepare(
         self, plans: Iterable[bytes], full: RequestError | None = None, plan_kind: int = EntryKind.PHYSICAL_PLAN
@@ -291,10 +295,20 @@ class Planner:
             return PreparedBlock(plan, False, (), None, ())
         if plan.database != paths.ROOT:
             self._open_database(plan.database, prepared)
+        with turn_of(data):
+            return self._budget(prepared).limited(self._typed_block(plan))
+
+    def _typed_block(self, plan: BlockPlan) -> PreparedBlock:
+        """The first value decides the type of a new series, unless its field was widened in the other devices."""
         known = self.known_series(plan.block.devices)
         planner = SparsePlanner if plan.block.is_sparse else BlockPlanner
-        with turn_of(data):
-            return self._budget(prepared).limited(planner(plan, known, auto_create=self.auto_create).prepare())
+        block = planner(plan, known, auto_create=self.auto_create).prepare()
+        wide = wide_creations(block.creations, self.table_of, self.kinds_below) if self.has_widened_series() else []
+        if not wide:
+            return block
+        known = with_created(known, plan.block.devices, wide)
+        block = planner(plan, known, auto_create=self.auto_create).prepare()
+        return replace(block, creations=(*wide, *block.creations))
 
     def _budget(self, prepared: Prepared) -> SeriesBudget:
         if prepared.budget is None:

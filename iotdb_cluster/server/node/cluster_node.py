@@ -221,6 +221,7 @@ class ClusterNode:
         hooks = NodeHooks(
             database_of=lambda path: self.cluster.state.claimed_database_of(path),
             generation_of=lambda database: self.cluster.state.generation_of(database),
+            table_of=lambda device: self.cluster.state.tag_keys.table_of(device),
             slot_map=lambda: self.cluster.state.slot_map,
             splits=lambda group: self.cluster.state.splits.get(group, {}),
             meta_catch_up=self.cluster.catch_up,

@@ -2,7 +2,7 @@
 
 import weakref
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import TypeVar
 
@@ -31,7 +31,7 @@ from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan
 from iotdb_cluster.types.precision import LEAST_TIME
-from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.schema import DataType, Measurement, TimeseriesSchema
 from iotdb_cluster.types.widening import check_not_widened
 
 _MATCHED_MAX = 64
@@ -181,6 +181,13 @@ class StoreReads:
 
     def known_series(self, devices: tuple[str, ...]) -> DeviceKinds:
         return self._state.schema.kinds_of(devices)
+
+    def has_widened_series(self) -> bool:
+        return self._state.schema.has_widened_series
+
+    def kinds_below(self, path: str) -> Sequence[Mapping[str, Measurement]]:
+        with self._state.lock:
+            return self._state.schema.kinds_below(path)
 
     def has_series(self, plan: InsertPlan | BlockPlan | BlockListPlan) -> bool:
         return self._state.has_series(plan)

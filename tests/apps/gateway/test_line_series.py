@@ -68,6 +68,22 @@ def test_a_collector_of_integers_goes_on_after_a_widening(http, session, databas
     assert {"tank.level": [7, 7.5, 8, 9]} == stored(session, database)
 
 
+@pytest.mark.parametrize("sparse_count", [0, 100], ids=["table", "sparse"])
+def test_a_new_device_gets_the_type_to_which_all_others_were_widened(http, session, database, sparse_count):
+    def type_of(series):
+        with session.query(f"SELECT {series[-1]} FROM root.{database}.{series[:-2]}") as result:
+            return result.type_names[0]
+
+    assert "" == write(http, database, "oven,id=1 t=20i,n=1i 1\noven,id=2 t=20i,n=1i 1")
+    for series in ("oven.1.t", "oven.2.t", "oven.1.n"):
+        session.execute(f"ALTER TIMESERIES root.{database}.{series} SET DATA TYPE DOUBLE")
+    others = "".join(f"\noven,id=x{number} f{number}=1i 1" for number in range(sparse_count))
+    assert "" == write(http, database, "oven,id=3 t=20i,n=1i 1\npress,id=3 t=20i 1" + others)
+    assert ["DOUBLE", "INT64", "INT64"] == list(map(type_of, ["oven.3.t", "oven.3.n", "press.3.t"]))
+    assert "" == write(http, database, "oven,id=3 t=20.5 2\noven,id=4 t=21i 2")
+    assert ([20, 20.5], "DOUBLE") == (stored(session, database)["oven.3.t"], type_of("oven.4.t"))
+
+
 def test_many_sparse_fields_of_one_device_keep_their_order(http, session, database):
     lines = [f"m f{number % 150}={number},all={number} 1" for number in range(300)]
     assert "" == write(http, database, "\n".join(lines))

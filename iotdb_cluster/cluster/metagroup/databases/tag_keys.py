@@ -75,6 +75,11 @@ class TagKeys:
             keys = keyed[1] if is_of_lines else None
         return keys or ()
 
+    def table_of(self, device: str) -> str | None:
+        """The path of a device without its tag values, such as `root.plant.press`. None if it has no tags."""
+        keys = self.keys_of(device)
+        return ".".join(nodes_of(device)[: -len(keys)]) if keys else None
+
     def without(self, path: str) -> "TagKeys":
         return replace(self, entries=tuple(entry for entry in self.entries if not is_prefix(path, entry[0])))
 

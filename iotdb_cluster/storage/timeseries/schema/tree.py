@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
-from itertools import takewhile
+from itertools import islice, takewhile
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
 from weakref import WeakValueDictionary, ref
@@ -35,6 +35,8 @@ from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM, keeping_w
 
 _MAX_SHAPES = 64
 _LAYOUTS_MAX_BYTES = 16 << 20
+_SAMPLE_NODES = 1_000
+"""Each request with a new device may ask for a sample, so its cost must not grow with the number of devices."""
 _MOST_SHARED = 64
 """Larger templates are not kept for other devices, because a device that grows series by series creates many."""
 
@@ -427,6 +429,11 @@ class SchemaTree:
         return self._widened
 
     @property
+    def has_widened_series(self) -> bool:
+        """For any thread, without a lock."""
+        return bool(self._wide_keys)
+
+    @property
     def change_count(self) -> int:
         """Grows with each series that is created, widened or deleted. It is the same after a restart."""
         created = self.next_created - 1
@@ -437,6 +444,15 @@ class SchemaTree:
         """The series of some devices. For any thread, without a lock."""
         here = map(self.devices.get, devices)
         return device_kinds([(NO_MEASUREMENTS if each is None else each.template).types for each in here])
+
+    def kinds_below(self, path: str) -> Sequence[Mapping[str, Measurement]]:
+        """The different sets of series of the devices at and below a path. Of very many, a sample is looked at."""
+        found: list[str] = []
+        unvisited = [path]
+        while unvisited and len(found) < _SAMPLE_NODES:
+            found.append(unvisited.pop())
+            unvisited += islice(self.branches.get(found[-1], NO_BRANCH).children, _SAMPLE_NODES)
+        return self.kinds_of(tuple(found)).kinds
 
     def checked(self, devices: tuple[str, ...], keys: ColumnKeys) -> CheckedLayout:
         """Compare devices and columns with the schema, once for each kind of device. For any thread, without a lock."""
