@@ -100,7 +100,8 @@ def test_whoever_deletes_results_or_a_copy_learns_that_only_a_part_comes_back(ro
 
 
 def test_a_widening_asks_and_warns_only_if_something_follows_it(root):
-    assert confirmation_for(root, "ALTER TIMESERIES root.lab.press.unread SET DATA TYPE DOUBLE") is None
+    root.execute("CREATE TIMESERIES root.lab.press.strokes INT32")
+    assert confirmation_for(root, "ALTER TIMESERIES root.lab.press.strokes SET DATA TYPE DOUBLE") is None
     root.execute("CREATE TIMESERIES root.plant.counter.n INT32")
     statement = "ALTER TIMESERIES root.plant.counter.n SET DATA TYPE INT64"
     question = confirmation_for(root, statement).message
@@ -145,3 +146,55 @@ def test_the_question_admits_that_an_earlier_release_cannot_name_the_dependants(
     with patch.object(Statements, "parsed", as_before):
         question = confirmation_for(root, "DELETE FROM root.plant.**").message
     assert question.endswith("follow this: the node has an earlier release.")
+
+
+def test_a_float_that_becomes_a_double_asks_and_warns_with_an_example(root):
+    root.execute("CREATE TIMESERIES root.floats.alone.f FLOAT")
+    statement = "ALTER TIMESERIES root.floats.alone.f SET DATA TYPE DOUBLE"
+    question = confirmation_for(root, statement).message
+    root.execute(statement)
+    assert "-999.9 becomes -999.9000244" in question and "-999.9 becomes -999.9000244" in root.warning
+    root.execute(statement)
+    assert not root.warning
+
+
+@pytest.mark.parametrize(
+    ("item", "clauses", "is_refused"),
+    [
+        ("avg(f)", "WHERE f != -999.9 GROUP BY(1d)", True),
+        ("avg(g)", "WHERE NOT (21.1 < level) GROUP BY(1d)", True),
+        ("avg(f)", "WHERE * IN (1, 0.1) GROUP BY(1d)", True),
+        ("avg(f)", "WHERE f + 999.9 != 0 GROUP BY(1d)", True),
+        ("avg(f)", "WHERE f != 16777217 GROUP BY(1d)", True),
+        ("avg(f)", "GROUP BY(1d) HAVING max_value(f) > 21.1", True),
+        ("sum(CASE WHEN abs(f) BETWEEN 0 AND 0.1 THEN 1 END)", "GROUP BY(1d)", True),
+        ("avg(f)", "WHERE f != -999.5 AND f > 3 AND g != -999.9 GROUP BY(1d) HAVING avg(f) > 21.1", False),
+        ("avg(f * 0.1)", "WHERE CAST(f AS FLOAT) != -999.9 GROUP BY(1d)", False),
+    ],
+)
+def test_a_float_stays_while_a_query_compares_it_with_a_rounded_constant(root, request, item, clauses, is_refused):
+    name = f"d{abs(hash(request.node.name))}"
+    root.execute_batch([f"CREATE TIMESERIES root.floats.{name}.{each} FLOAT" for each in ("f(level)", "g")])
+    root.execute(f"CREATE CQ {name} BEGIN SELECT {item} INTO root.out.{name}(v) FROM root.floats.{name} {clauses} END")
+    statement = f"ALTER TIMESERIES root.floats.{name}.f SET DATA TYPE DOUBLE"
+    if is_refused:
+        with pytest.raises(RequestError, match=rf"query {name} compares .* AS FLOAT\) .* Nothing was changed"):
+            root.execute(statement)
+    else:
+        root.execute(statement)
+    root.execute(f"DROP CQ {name}")
+
+
+def test_a_comparison_in_a_further_tier_counts_and_the_advised_cast_keeps_its_meaning(root):
+    root.insert_tablet("root.tiers.raw", ["f"], ["FLOAT"], [1, 2], [[-999.9, 21.0]])
+    root.execute("CREATE TIMESERIES root.tiers.low.f FLOAT")
+    root.execute("CREATE CQ low BEGIN SELECT min_value(f) INTO root.tiers.low(f) FROM root.tiers.raw GROUP BY(1h) END")
+    create = "CREATE CQ mean BEGIN SELECT avg(f) INTO root.tiers.mean(f) FROM root.tiers.low WHERE {} GROUP BY(1d) END"
+    statement = "ALTER TIMESERIES root.tiers.raw.f SET DATA TYPE DOUBLE"
+    root.execute(create.format("f != -999.9"))
+    with pytest.raises(RequestError, match=r"query mean compares root\.tiers\.low\.f with -999\.9"):
+        root.execute(statement)
+    root.execute_batch(["DROP CQ mean", create.format("CAST(f AS FLOAT) != -999.9"), statement])
+    root.insert_tablet("root.tiers.raw", ["f"], ["DOUBLE"], [3], [[-999.9]])
+    assert [(2, 21)] == list(root.query("SELECT f FROM root.tiers.raw WHERE CAST(f AS FLOAT) != -999.9"))
+    root.execute_batch(["DROP CQ mean", "DROP CQ low"])

@@ -6,6 +6,8 @@ from iotdb_cluster.errors import ChangeRunning, MetadataRefused, PathNotFound, R
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.statements.dependants import find_dependants
+from iotdb_cluster.server.requests.statements.float_constants import find_changed_comparison
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.widening import RoundedPoint, TypeChange, Widening
 from iotdb_cluster.sql.statements import SetDataType
@@ -53,8 +55,29 @@ class DataTypeChange:
         self._permissions.require(CREATE_TIMESERIES, [series.path for series in matches])
         changes = [self._change_of(series) for series in matches if series.type_name != self._statement.data_type]
         self._needed.update(change.path for change in changes)
+        await self._check_comparisons(changes, catalog)
         self._update.affected += [change.path for change in changes]
         return changes
+
+    async def _check_comparisons(self, changes: Sequence[TypeChange], catalog: CatalogReader) -> None:
+        """Refuse to widen a FLOAT while a continuous query would compute other results from the same points then."""
+        floats = {change.path for change in changes if change.old is DataType.FLOAT}
+        if not floats:
+            return
+        cluster = self._node.cluster
+        # A query that was just created at another node must count.
+        await cluster.catch_up(self._update.deadline)
+        dependants = await find_dependants(cluster.ready_state(), catalog, [self._statement.pattern])
+        found = await find_changed_comparison(dependants, floats, catalog, self._node.precision)
+        if found is not None:
+            cause = (
+                f"the continuous query {found.query} compares {self._rules.path_text(found.series)} with "
+                f"{found.constant}. As DOUBLE, the stored points would no longer equal that number, and the query "
+                "would store wrong results. Drop the query, and at once create it again with "
+                f"CAST({found.path} AS FLOAT) in that comparison, which means the same for both types. Then run this "
+                "statement again"
+            )
+            raise self._refusal(cause, changes)
 
     def _change_of(self, series: TimeseriesSchema) -> TypeChange:
         wanted = DataType.__members__.get(self._statement.data_type)

@@ -16,7 +16,12 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.paths import ROOT, WILDCARD, node_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, WILDCARDS
-from iotdb_cluster.types.schema import ALIAS
+from iotdb_cluster.types.schema import ALIAS, DataType
+
+_OF_FLOATS = (
+    "stored FLOAT values keep their bits as DOUBLE, so -999.9 becomes -999.9000244, and a condition such as "
+    "f != -999.9 no longer leaves it out. Write CAST(f AS FLOAT) != -999.9 in such conditions"
+)
 
 
 async def find_dependants(
@@ -52,8 +57,11 @@ async def effects_of(statement: sql.SeriesChange, state: MetaState, finder: Cata
         case sql.DeleteTimeseries(patterns):
             dependants = await find_dependants(state, finder, patterns, matches_below=rules.matches_below)
             return list(_of_deleted_series(dependants))
-        case sql.SetDataType(pattern):
-            return list(_of_widening(await find_dependants(state, finder, [pattern]), rules))
+        case sql.SetDataType(pattern, data_type):
+            effects = list(_of_widening(await find_dependants(state, finder, [pattern]), rules))
+            old_types = {series.data_type for series in (await finder.named([pattern]))[pattern]}
+            widens_floats = data_type == DataType.DOUBLE.name and DataType.FLOAT in old_types
+            return [_OF_FLOATS, *effects] if widens_floats else effects
         case _:
             assert_never(statement)
 
