@@ -80,10 +80,10 @@ def with_fixed_now(tree: exp.Expr, now: datetime) -> exp.Expr:
             return cast(instant, "DATE" if name == "current_date" else "TIMESTAMP")
         return node
 
-    for node in tree.find_all(exp.Anonymous):
-        if function_name(node) == "age" and len(node.expressions) == 1:
+    for function in tree.find_all(exp.Anonymous):
+        if function_name(function) == "age" and len(function.expressions) == 1:
             # DuckDB would count from the date in UTC.
-            node.set("expressions", [exp.CurrentDate(), *node.expressions])
+            function.set("expressions", [exp.CurrentDate(), *function.expressions])
     for node in list(tree.find_all(exp.Func)):
         if (constant := fixed(node)) is not node:
             node.replace(constant)

@@ -28,12 +28,12 @@ _CLAUSES = ("expressions", "from_", "joins", "where", "with_", "distinct", "orde
 
 
 class _Choice(NamedTuple):
-    """A SELECT needs only the first `count` rows of each group, in an order. None stands for an unknown key."""
+    """A SELECT needs only the first `row_count` rows of each group, in an order. None stands for an unknown key."""
 
     groups: Sequence[exp.Expr | None]
     order: Sequence[tuple[exp.Expr | None, bool]]
     """Each key, and whether it is descending."""
-    count: int
+    row_count: int
 
 
 def limit_of_each_device(use: TableUse) -> RowLimit | None:
@@ -52,7 +52,7 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
         if not use.depends_only_on_device(key):
             order = time_order_of(key, use, is_descending=is_descending, is_last=number == len(choice.order))
             is_exact = order is not None and not order.slack_us and not order.has_ties
-            return RowLimit(choice.count, is_newest=order.is_newest) if order is not None and is_exact else None
+            return RowLimit(choice.row_count, is_newest=order.is_newest) if order is not None and is_exact else None
     return None
 
 
