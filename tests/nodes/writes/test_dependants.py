@@ -198,3 +198,19 @@ def test_a_comparison_in_a_further_tier_counts_and_the_advised_cast_keeps_its_me
     root.insert_tablet("root.tiers.raw", ["f"], ["DOUBLE"], [3], [[-999.9]])
     assert [(2, 21)] == list(root.query("SELECT f FROM root.tiers.raw WHERE CAST(f AS FLOAT) != -999.9"))
     root.execute_batch(["DROP CQ mean", "DROP CQ low"])
+
+
+def test_a_pipe_widens_no_float_that_a_query_of_its_centre_compares(node, root):
+    def send_and_get_type():
+        send_once(node.client_address, "floats", "root.edge", "root.centre")
+        with root.query("SELECT f FROM root.centre.d") as result:
+            return result.type_names[0]
+
+    root.insert_tablet("root.edge.d", ["f"], ["FLOAT"], [1], [[-999.9]])
+    assert "FLOAT" == send_and_get_type()
+    select = "SELECT avg(f) INTO root.out.centre(f) FROM root.centre.d WHERE f != -999.9 GROUP BY(1d)"
+    root.execute(f"CREATE CQ centre BEGIN {select} END")
+    root.execute("ALTER TIMESERIES root.edge.d.f SET DATA TYPE DOUBLE")
+    assert "FLOAT" == send_and_get_type()
+    root.execute("DROP CQ centre")
+    assert "DOUBLE" == send_and_get_type()

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from iotdb_cluster.cluster.controllers.retention.dependants import dependants_of
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAccepted
 from iotdb_cluster.cluster.metagroup.state import MetaState
@@ -19,6 +20,7 @@ from iotdb_cluster.server.requests.pipes.contents import Columns, columns_of, sc
 from iotdb_cluster.server.requests.pipes.edge import check_id
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.server.requests.series_copies import create_copies
+from iotdb_cluster.server.requests.statements.float_constants import find_changed_comparison
 from iotdb_cluster.server.requests.widening import TypeChange, Widening
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.statements import DeleteData
@@ -28,9 +30,10 @@ from iotdb_cluster.storage.columns.rearrangement import blocks_without_empty_cel
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.jobs import safe_text
+from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan, DeletePlan, start_recording_plan
-from iotdb_cluster.types.schema import ALIAS, Measurement
+from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
 from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.widening import can_widen
 
@@ -97,10 +100,23 @@ async def write_schema(call: PipeCall, writes: Writes, sender: Sender, wanted: P
 
 
 async def _widen(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> None:
+    changes = await _without_compared_floats(call, target, changes)
+    if not changes:
+        return
     series = [change.path for change in changes]
     with audited("WidenByPipe", target, call.session.user, call.session.login.address, series):
         rounded = await Widening(call.node, changes).run(skips_rounded=True)
         series[:] = [path for path in series if path not in rounded]
+
+
+async def _without_compared_floats(call: PipeCall, target: str, changes: Sequence[TypeChange]) -> Sequence[TypeChange]:
+    """No FLOAT is widened while that would change the results of a continuous query. The sender tries again later."""
+    floats = {change.path for change in changes if change.old is DataType.FLOAT}
+    if not floats:
+        return changes
+    dependants = dependants_of(await call.fresh_state(), [target + BELOW])
+    found = await find_changed_comparison(dependants, floats, call.catalog, call.node.precision)
+    return changes if found is None else [change for change in changes if change.path not in floats]
 
 
 async def write_rows(call: PipeCall, writes: Writes, sender: Sender, rows: DeviceRows) -> int:
