@@ -15,7 +15,7 @@
 #   make test-years                  five compressed years, and full disks, on small file systems; needs root
 #   make sim [FIRST=n] [SEED=n]      simulated clusters under faults, from a seed on; SEED replays one with a transcript
 #   make random-sql [SCENARIOS=n] [FIRST=n] [SEED=n]   random statements at a real cluster, compared with a plain oracle
-#   make bench, bench-queries, bench-history, bench-moves, bench-peers   rewrite parts of docs/performance.md
+#   make bench, bench-queries, bench-history, bench-moves, bench-peers   rewrite the figures in docs/
 #   make deb [REVISION=n]            dist/*.deb for this distribution and architecture; needs debhelper
 #   make wheels                      dist/wheels: all that pip needs on a machine without the internet
 #   make test-package                the package in containers with a real systemd; needs root

@@ -63,7 +63,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--runs", type=int, default=1, help="repeats each workload, and shows where the runs differ")
     parser.add_argument("--only", default="", help="of the rates and queries, only those whose names contain this")
     parser.add_argument("--dir", type=Path, help="directory for the data; its disk is measured (default: temporary)")
-    parser.add_argument("--page", action="store_true", help="write bench/results/ and docs/performance.md")
+    parser.add_argument("--page", action="store_true", help="write bench/results/, and the table in docs/")
     return parser
 
 

@@ -1,6 +1,7 @@
-"""Writes the figures in `bench/results/` into the marked tables of `docs/performance.md`.
+"""Writes the figures in `bench/results/` into the marked tables of two pages.
 
-The page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
+`docs/performance.md` is for users, and `docs/internals/benchmarks.md` has the guards against regressions.
+A page chooses what it shows: a table keeps its rows and columns, and gets new figures. An empty one gets all of them.
 No table gets a column for an earlier release. The summary repeats cells of these tables.
 """
 
@@ -14,7 +15,8 @@ from bench.run import Result
 from bench.summary import HEADLINES, Headline
 
 RESULTS = Path(__file__).parent / "results"
-PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
+DOCS = Path(__file__).parents[1] / "docs"
+PAGES = (DOCS / "performance.md", DOCS / "internals" / "benchmarks.md")
 MARKED = re.compile(r"(?P<mark><!-- bench (?P<workload>\w+) -->\n)(?P<table>.*?)(?=<!-- end -->)", re.DOTALL)
 SUMMARY = re.compile(r"(?P<mark><!-- summary -->\n).*?(?=<!-- end -->)", re.DOTALL)
 EARLIER_RELEASE = re.compile(r"\d+ nodes? of .+")
@@ -29,14 +31,16 @@ def record(workload: str, result: Result, *, is_partial: bool) -> None:
     if is_partial and file.exists():
         result = _with_other_rows(result, json.loads(file.read_text(encoding="utf-8")))
     # A result that does not fill its table and its rows of the summary must not replace one that does.
-    for match in MARKED.finditer(PAGE.read_text(encoding="utf-8")):
-        if match["workload"] == workload:
-            _shown_in(match["table"], result)
+    for page in PAGES:
+        for match in MARKED.finditer(page.read_text(encoding="utf-8")):
+            if match["workload"] == workload:
+                _shown_in(match["table"], result)
     for headline in HEADLINES:
         if headline.workload == workload:
             _summary_row(headline, result)
     file.write_text(json.dumps(result, indent=2) + "\n", encoding="utf-8")
-    PAGE.write_text(as_page(), encoding="utf-8")
+    for page in PAGES:
+        page.write_text(as_page(page), encoding="utf-8")
 
 
 def _with_other_rows(partial: Result, recorded: Result) -> Result:
@@ -49,8 +53,8 @@ def _with_other_rows(partial: Result, recorded: Result) -> Result:
     }
 
 
-def as_page() -> str:
-    """The page with the recorded figures."""
+def as_page(page: Path) -> str:
+    """The text of a page with the recorded figures."""
     shown: dict[str, Result] = {}
 
     def filled(match: re.Match[str]) -> str:
@@ -59,8 +63,8 @@ def as_page() -> str:
         shown[workload] = _shown_in(match["table"], result)
         return match["mark"] + as_table(shown[workload])
 
-    page = MARKED.sub(filled, PAGE.read_text(encoding="utf-8"))
-    return SUMMARY.sub(lambda match: match["mark"] + _summary(shown), page)
+    text = MARKED.sub(filled, page.read_text(encoding="utf-8"))
+    return SUMMARY.sub(lambda match: match["mark"] + _summary(shown), text)
 
 
 def _summary(shown: Mapping[str, Result]) -> str:
@@ -101,7 +105,7 @@ def _shown_in(table: str, result: Result) -> Result:
     missing = [case for case in cases if case not in figures] + [each for each in systems if each not in measured]
     if missing:
         raise SystemExit(
-            f"the run has no figure for {', '.join(map(repr, missing))}, which {PAGE.name} shows: "
+            f"the run has no figure for {', '.join(map(repr, missing))}, which its page shows: "
             "use the command that the page names, or edit its table"
         )
     shown = {case: {system: figures[case][system] for system in systems if system in figures[case]} for case in cases}

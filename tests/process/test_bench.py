@@ -40,9 +40,10 @@ ABOUT = {"version": "9.0", "measured_at": "2030-01-02T03:04", "cores": 2}
 @pytest.fixture
 def small_page(tmp_path, monkeypatch):
     monkeypatch.setattr(page, "RESULTS", tmp_path)
-    monkeypatch.setattr(page, "PAGE", tmp_path / "page.md")
-    page.PAGE.write_text("<!-- bench some -->\n| old | ours |\n|---|--:|\n| shown | 1 |\n\n<!-- end -->\n")
-    return page.PAGE
+    file = tmp_path / "page.md"
+    monkeypatch.setattr(page, "PAGES", [file])
+    file.write_text("<!-- bench some -->\n| old | ours |\n|---|--:|\n| shown | 1 |\n\n<!-- end -->\n")
+    return file
 
 
 def test_the_page_keeps_its_choice_of_rows_and_columns(small_page):
@@ -119,6 +120,18 @@ def test_a_partial_run_replaces_the_ranges_of_its_own_rows_only(small_page):
     assert "| shown | 50 |" in small_page.read_text()
 
 
+def test_a_table_on_the_second_page_is_checked_and_filled(small_page, monkeypatch):
+    first = small_page.with_name("first.md")
+    first.write_text("No table.\n")
+    monkeypatch.setattr(page, "PAGES", [first, small_page])
+    with pytest.raises(SystemExit, match="has no figure for 'shown'"):
+        page.record("some", runs_of([50], "other"), is_partial=False)
+    assert not (page.RESULTS / "some.json").exists()
+    page.record("some", runs_of([50]), is_partial=False)
+    assert "| shown | 50 |" in small_page.read_text()
+    assert "No table.\n" == first.read_text()
+
+
 HEADLINE = Headline("[Writes](#writes)", "some", "shown", "ours", "rows/s", "one client")
 
 
@@ -148,14 +161,14 @@ def test_the_summary_repeats_only_figures_that_the_page_shows(summarized_page, m
     page.record("some", {"about": ABOUT, "scale": 1, "figures": figures}, is_partial=False)
     monkeypatch.setattr(page, "HEADLINES", [HEADLINE._replace(**change)])
     with pytest.raises(SystemExit, match="which the summary repeats"):
-        page.as_page()
+        page.as_page(summarized_page)
 
 
 def test_an_empty_summary_is_filled_and_the_rest_of_the_page_stays(summarized_page):
     page.record("some", {"about": ABOUT, "scale": 1, "figures": {"shown": {"ours": 3}}}, is_partial=False)
     expected = summarized_page.read_text()
     summarized_page.write_text("<!-- summary -->\n" + expected[expected.index("<!-- end -->") :])
-    assert expected == page.as_page()
+    assert expected == page.as_page(summarized_page)
 
 
 def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
