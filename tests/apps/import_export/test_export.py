@@ -140,6 +140,26 @@ def test_an_export_without_values_keeps_each_earlier_file_that_has_rows(session,
     assert 3 == len(list(tmp_path.iterdir()))
 
 
+@pytest.mark.parametrize("columns", ["avg(v), count(v)", "count(v) AS n", "__endTime, avg(v)"])
+def test_the_counts_and_ends_of_empty_windows_are_no_values(session, database, tmp_path, columns):
+    file = tmp_path / "old.csv"
+    select = f"SELECT {columns} FROM {database}.d GROUP BY ([0, 4), 2ms)"
+    session.execute(f"INSERT INTO {database}.d(time, v) VALUES (1, 7)")
+    export_query(session, select, file, None, lambda _: None)
+    only_copy = file.read_bytes()
+    session.execute(f"DELETE FROM {database}.d.v")
+    kept = export_query(session, select, file, None, lambda _: None).kept
+    assert kept is not None
+    assert only_copy == kept.read_bytes()
+
+
+def test_a_stored_zero_is_a_value(session, database, tmp_path):
+    session.execute(f"CREATE TIMESERIES {database}.d.v INT64")
+    for value in (7, 0):
+        session.execute(f"INSERT INTO {database}.d(time, v) VALUES (1, {value})")
+        assert export_query(session, f"{database}.d.v", tmp_path / "old.csv", None, lambda _: None).kept is None
+
+
 @pytest.mark.parametrize("name", ["none.csv", "none.json", "none.parquet"])
 def test_a_file_without_rows_is_replaced_but_a_damaged_one_is_kept(run, session, database, name):
     session.execute(f"INSERT INTO {database}.d(time, v, w) VALUES (1, 1, 1)")

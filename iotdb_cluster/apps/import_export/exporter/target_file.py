@@ -14,7 +14,9 @@ import pyarrow.parquet
 from iotdb_cluster.apps.import_export.exporter.formats import DEVICE
 from iotdb_cluster.client.result import TIME
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.sql.expressions import END_OF_GROUP
 from iotdb_cluster.system.new_files import sync_directory, sync_file
+from iotdb_cluster.types.paths import ROOT
 
 _EMPTY_MAX_BYTES = 1 << 20
 """A larger file is taken to have rows, without being read."""
@@ -36,10 +38,7 @@ class TargetFile:
 
     def noted(self, table: pa.Table) -> pa.Table:
         """Pass each table through this. A query with windows has rows even without points, but they have no values."""
-        columns = [
-            column for name, column in zip(table.schema.names, table.columns, strict=True) if name not in (TIME, DEVICE)
-        ]
-        self._has_values |= any(column.null_count < len(column) for column in columns)
+        self._has_values |= any(map(_has_value, table.schema.names, table.columns))
         return table
 
     @contextmanager
@@ -68,6 +67,15 @@ class TargetFile:
         names = (self._path.with_stem(f"{self._path.stem}.kept-{number}") for number in count(1))
         self.kept = self._path.rename(next(name for name in names if not os.path.lexists(name)))
         sync_directory(self._path.parent)
+
+
+def _has_value(name: str, column: pa.ChunkedArray) -> bool:
+    """An empty window still has its times, and a count of 0. A count may have any name, except that of a series."""
+    if name in (TIME, DEVICE, END_OF_GROUP.path):
+        return False
+    if pa.types.is_int64(column.type) and not name.startswith(f"{ROOT}."):
+        return bool(column.drop_null().to_numpy().any())
+    return column.null_count < len(column)
 
 
 def _may_have_rows(path: Path) -> bool:
