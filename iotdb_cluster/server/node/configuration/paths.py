@@ -42,7 +42,14 @@ class RelativePaths:
         # The links above the directory are followed once, so that changing one does not move a running node's files.
         named = self._directory.parent.resolve() / path
         earlier = self._earlier_directory.parent / path
-        if not holds_node(earlier) or os.path.realpath(named) == os.path.realpath(earlier):
+        if os.path.realpath(named) == os.path.realpath(earlier):
+            return named
+        if os.path.isdir(earlier) and not os.access(earlier, os.X_OK) and not holds_node(named):
+            raise StartRefused(
+                f"data_dir = {value}: {earlier} may hold the data of this node, but this user cannot read it. "
+                "Start the node as the owner of that directory, or set data_dir to an absolute path"
+            )
+        if not holds_node(earlier):
             return named
         if holds_node(named):
             raise StartRefused(

@@ -122,3 +122,12 @@ def test_an_unknown_home_is_refused(tmp_path):
     put(tmp_path / YAML_NAME, "data_dir: ~no-such-user/data")
     with pytest.raises(StartRefused, match="there is no such home directory"):
         load(tmp_path)
+
+
+def test_a_directory_beside_the_target_that_cannot_be_read_is_not_taken_for_an_empty_one(tmp_path, deploy, monkeypatch):
+    closed = tmp_path / "1" / "data"
+    closed.mkdir(parents=True)
+    # No mode keeps root out.
+    monkeypatch.setattr("os.access", lambda path, mode: Path(path) != closed)
+    with pytest.raises(StartRefused, match="may hold the data of this node, but this user cannot read it"):
+        load(deploy("1"))
