@@ -149,6 +149,16 @@ def test_a_delete_with_now_is_refused_while_the_clock_is_in_doubt(years, conditi
     assert DAYS - 1 == scene.count
 
 
+def test_after_a_jump_of_days_a_nightly_delete_cannot_take_all_points():
+    """Such a jump may be a weekend asleep. So a DELETE that keeps the newest points goes on."""
+    scene = ClockScene(has_ttl=False)
+    scene.set_error(3 * DAY_MS)
+    assert "now() may be wrong" in scene.refusal_of("DELETE FROM root.raw.d.s WHERE time < now() - 2d")
+    assert DAYS == scene.count
+    scene.sql("DELETE FROM root.raw.d.s WHERE time < now() - 10d")
+    assert 0 < scene.count < DAYS
+
+
 @pytest.mark.parametrize(("years", "condition"), [(10, "time > now() - 10m"), (-50, "time < now() - 10m")])
 def test_a_delete_with_now_is_accepted_if_the_wrong_clock_can_only_make_it_delete_less(years, condition):
     scene = ClockScene(has_ttl=False)

@@ -103,6 +103,11 @@ class TimeBase:
         """True if the clock is far behind, or if an unusual jump has not lasted a day yet."""
         return self.is_far_behind or any(jump.ignored_for_ms for jump in self.unusual_jumps)
 
+    @property
+    def has_new_jump_of_days(self) -> bool:
+        """True if a jump of more than a day has not lasted a day yet."""
+        return self.ahead_ms > 0 and any(jump.length_ms > DAY_MS and jump.ignored_for_ms for jump in self.jumps)
+
     def after(self, running_ms: int, clock_ms: int) -> "TimeBase":
         """The base for a new reading of the clock, after so much more running time."""
         if clock_ms < self.trusted_ms - TOLERANCE_MS:

@@ -83,7 +83,10 @@ def check_now_for_delete(node: NodeParts, statement: DeleteData) -> None:
     base = base_at(node.context, node.cluster, node.context.clock.wall_ns())
     # A clock that is ahead widens a range only at its end, and one that is behind only at its start.
     may_delete_more = statement.last != GREATEST_TIME if base.ahead_ms > 0 else statement.first != LEAST_TIME
-    if base.is_in_doubt and may_delete_more:
+    # A jump of days is usual for a station. But a range that ends within it would leave no point from before it.
+    trusted = base.trusted_ms * node.cluster.state.precision.per_ms
+    leaves_nothing = base.has_new_jump_of_days and statement.first <= trusted <= statement.last
+    if may_delete_more and (base.is_in_doubt or leaves_nothing):
         raise MetadataRefused(
             f"nothing was deleted, because now() may be wrong: this node's clock shows {utc_text(base.clock_ms)}, but "
             f"the cluster trusts {utc_text(base.trusted_ms)}. Write a date instead of now(), or correct the clock. "
