@@ -48,7 +48,7 @@ def status(
     if as_json:
         print(json.dumps(cluster.as_json(), indent=2))
     elif verbose:
-        show_overview(cluster, console)
+        show_overview(cluster, console, has_notices=False)
         console.print()
         show_details(cluster, console, asked)
     elif _is_terminal():

@@ -197,7 +197,7 @@ def _tell_outcome(centre: PipeClient, sender: PipeSender) -> None:
     counts = sender.counts
     kilobytes = centre.pace.link_bytes / 1_000
     deleted = f", and deleted {counts.deleted_points:,}" if counts.deleted_points else ""
-    say(f"sent {counts.points:,} points in {kilobytes:,.0f} kB{deleted}")
+    say(f"sent {counts.points:,} {plural(counts.points, 'point')} in {kilobytes:,.0f} kB{deleted}")
     if counts.expired_points:
         say(f"{counts.expired_points:,} points were older than the TTL of the centre")
     if shortfalls := list(_shortfalls(sender)):

@@ -7,15 +7,15 @@ from rich.table import Table
 from iotdb_cluster.cli.status_tables import moves_table, node_state, show_notices, show_problems
 from iotdb_cluster.cli.tables import titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
-from iotdb_cluster.client.admin.status import MB, ClusterStatus
+from iotdb_cluster.client.admin.status import ClusterStatus
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.wording import counted
 from iotdb_cluster.types.zones import zone_of
 
-_GB = 1_000 * MB
 
-
-def show_overview(status: ClusterStatus, console: Console) -> None:
+def show_overview(status: ClusterStatus, console: Console, *, has_notices: bool = True) -> None:
+    """The details have the notices and the format, too."""
     console.print(_verdict(status), soft_wrap=True)
     show_problems(status, console)
     if status.table_version is None:
@@ -28,6 +28,8 @@ def show_overview(status: ClusterStatus, console: Console) -> None:
         console.print("no backup yet: make one with 'iotdb-cluster backup DIRECTORY'")
     else:
         console.print(f"last backup: {duration_text(status.backup_age_s)} ago")
+    if not has_notices:
+        return
     show_notices(status, console)
     if len(status.nodes) > 1:
         console.print(f"format {status.format}{': the upgrade is complete' if status.upgrade_complete else ''}")
@@ -44,10 +46,17 @@ def _verdict(status: ClusterStatus) -> str:
         return f"[bold red]some data cannot be written now, because its group has no leader[/]; {nodes}"
     fault_count = sum(problem.severity is Severity.FAULT for problem in status.problems)
     if fault_count:
-        return f"[bold red]{counted(fault_count, 'fault')}[/]: {nodes}. Mend this before you stop a node."
+        return f"[bold red]{counted(fault_count, 'fault')}[/]: {nodes}.{_consequence(status)}"
     if status.problems:
         return f"[bold yellow]{counted(len(status.problems), 'warning')}[/]: {nodes}, and writes are possible"
     return f"[bold green]no problems[/]: {nodes}, and writes are possible"
+
+
+def _consequence(status: ClusterStatus) -> str:
+    full_count = sum(problem.kind == "disk_full" for problem in status.problems)
+    if full_count:
+        return f" A full disk rejects writes on {counted(full_count, 'node')}."
+    return " Mend this before you stop a node." if len(status.nodes) > 1 else ""
 
 
 def _nodes(status: ClusterStatus) -> Table:
@@ -78,4 +87,6 @@ def _nodes(status: ClusterStatus) -> Table:
 
 
 def _size_text(size_bytes: int) -> str:
-    return f"{size_bytes / _GB:,.1f} GB" if size_bytes >= _GB else f"{size_bytes / MB:.1f} MB"
+    """In the units of the settings, so that the free space compares with `disk_reserve_mb`."""
+    size_mb = size_bytes / MIB
+    return f"{size_mb / 1_024:,.1f} GB" if size_mb >= 1_024 else f"{size_mb:.1f} MB"

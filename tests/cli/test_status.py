@@ -331,10 +331,10 @@ def terminal(monkeypatch):
 def test_a_terminal_gets_the_verdict_first_and_no_details_of_raft(answers, terminal):
     ages = (Sample("backup_age_seconds", {}, 3 * 3_600),)
     for each in map(healthy, (1, 2, 3)):
-        answers[each.node.meta_port] = dataclasses.replace(each, disk_free_bytes=12_300_000_000, samples=ages)
+        answers[each.node.meta_port] = dataclasses.replace(each, disk_free_bytes=12 * 1024**3, samples=ages)
     text = run_status().output
     assert text.startswith("no problems: 3 of 3 nodes alive, and writes are possible\n")
-    assert 3 == text.count("12.3 GB")
+    assert 3 == text.count("12.0 GB")
     assert "last backup: 3 h ago" in text
     assert [] == [word for word in ("term", "identifier", "table version") if word in text]
     assert "term" in run_status("--verbose").output
@@ -347,6 +347,14 @@ def test_a_terminal_gets_the_remedy_and_the_identifier_of_a_dead_node(answers, t
     assert problem.startswith("fault node_silent: 127.0.0.1:9003")
     assert any(line.split()[:2] == ["127.0.0.1:9003", "3"] for line in rest)
     assert "no backup yet: make one with 'iotdb-cluster backup DIRECTORY'" in rest
+
+
+def test_the_verdict_says_that_a_full_disk_rejects_writes(answers, terminal):
+    for each in map(healthy, (1, 2, 3)):
+        answers[each.node.meta_port] = dataclasses.replace(each, disk_free_bytes=62 << 20, disk_reserve_bytes=64 << 20)
+    text = run_status().output
+    assert text.startswith("3 faults: 3 of 3 nodes alive. A full disk rejects writes on 3 nodes.")
+    assert "62.0 MB" in text
 
 
 def test_a_script_gets_the_details_first_and_the_verdict_last(answers):

@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.cluster.replication.peers import AGREE, IDENTIFIER_CONFLICT
+from iotdb_cluster.cluster.replication.peers import AGREE, ASK_AGAIN, IDENTIFIER_CONFLICT
 from iotdb_cluster.errors import MalformedInput, NotAuthenticated, RemoteError, RequestError, StartRefused
 from iotdb_cluster.pending import Pending, pause
 from iotdb_cluster.protocol.payloads.tables import decode_table
@@ -19,6 +19,11 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.introduction import Introduction
 
 log = structlog.get_logger()
+
+_MEANINGS = {
+    IDENTIFIER_CONFLICT: "this node needs another identifier, and chooses one",
+    ASK_AGAIN: "the cluster is busy with another change, so this node asks again",
+}
 
 ASK_MS = 500
 """The pause between two rounds of questions to the seed nodes."""
@@ -159,7 +164,8 @@ class Joiner:
         context, seed = self._context, peer.node
         await self._node.begin_joining()
         answer, table = await context.peers.add_node(seed, context.me)
-        self._say(*seed.meta_address, f"{seed} answers {answer}")
+        meaning = f": {_MEANINGS[answer]}" if answer in _MEANINGS else ""
+        self._say(*seed.meta_address, f"{seed} answers {answer}{meaning}")
         if answer == IDENTIFIER_CONFLICT:
             has_zones = supports(peer.required_format, Feature.ZONES)
             among = await context.peers.find_place(seed, self._introductions.own()) if has_zones else IDENTIFIERS
