@@ -171,6 +171,11 @@ def with_postgres_types(relation: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRel
     return relation if columns == positions else relation.project(", ".join(columns))
 
 
+def survives_arrow(kind: DuckDBPyType) -> bool:
+    """True if DuckDB finds this type again when it reads a result. JSON would come back as text."""
+    return kind.id != "interval" and _cast_for(kind) is None and "JSON" not in str(kind)
+
+
 def _for_arrow(column: str, kind: DuckDBPyType) -> str:
     if kind.id == "interval":
         # Arrow counts nanoseconds in 64 bits, and DuckDB lets them overflow.

@@ -74,8 +74,8 @@ class BoundQuery:
     sources: dict[str, Source]
     relation: duckdb.DuckDBPyRelation
     schema: pa.Schema
-    has_casts: bool
-    """True if a column of the result was cast to a type that PostgreSQL has."""
+    keeps_types: bool
+    """True if each column of the result arrives in Arrow with the type that DuckDB has computed."""
 
 
 class Shapes:

@@ -8,7 +8,7 @@ import duckdb
 import pyarrow as pa
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.duck import Duck, arrow_type, with_postgres_types
+from iotdb_cluster.apps.standard_sql.engine.duck import Duck, arrow_type, survives_arrow, with_postgres_types
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import Schemas
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import with_postgres_meanings
@@ -137,7 +137,7 @@ class Statement:
     def keeps_types(self) -> bool:
         """True if another query could read the result, and find the types that this one has computed."""
         assert self._bound is not None
-        return not self._bound.has_casts and not any(field.metadata for field in self._bound.schema)
+        return self._bound.keeps_types and not any(field.metadata for field in self._bound.schema)
 
     @property
     def scan_error(self) -> Exception | None:
@@ -201,7 +201,8 @@ class Statement:
             if is_inexact(kind):
                 schema = schema.set(position, schema.field(position).with_metadata(INEXACT_MARK))
         self._own_cursor = None
-        return BoundQuery(sql, cursor, sources, relation, schema, has_casts=relation is not computed)
+        keeps_types = all(map(survives_arrow, computed.types))
+        return BoundQuery(sql, cursor, sources, relation, schema, keeps_types)
 
     def _to_the_end(self, batches: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
         """Only a query that has run to its end is sure to hold no memory and no temporary file."""

@@ -42,6 +42,11 @@ def check(database, sql, *parts):
     plan = database.plan(sql)
     assert len(parts) == len(plan)
     assert [] == [part for part in parts if not any(part in line for line in plan)], plan
+    check_answer(database, sql)
+
+
+def check_answer(database, sql):
+    """Pushdown does not change the answer."""
     pushed = database.rows(sql)
     database.engine.pushdown = False
     try:

@@ -91,6 +91,7 @@ def test_nested_expressions_do_not_grow_without_end(plant):
         (f"(time, id) > ({AT_TWO}, 'a')", f"{TWO};"),
         (f"NOT (time, id) > ({AT_TWO}, 'a')", "all;"),
         (f"{LATE} OR id = 'old'", "all;"),
+        (" OR ".join(f"time::date = '2024-10-{day}'" for day in range(11, 28)), "all;"),
         ("extract(hour FROM time) >= 3", "all;"),
         ("time::date > '9000-01-01'", "from 88"),
         ("time::date < '9000-01-01'", "all;"),

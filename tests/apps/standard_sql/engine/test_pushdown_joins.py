@@ -5,7 +5,7 @@ import pytest
 
 from iotdb_cluster.apps.standard_sql.engine import parse
 from iotdb_cluster.apps.standard_sql.engine.pushdown import partners
-from tests.apps.standard_sql.engine.plant import HOUR, LATE, START, TWO, check
+from tests.apps.standard_sql.engine.plant import HOUR, LATE, START, TWO, check, check_answer
 from tests.apps.standard_sql.engine.rig import at, read
 
 PUMPS = "Aggregates of pump"
@@ -13,6 +13,7 @@ HOURS = "generate_series(timestamptz '2024-10-27 00:00Z', '2024-10-27 01:00Z', i
 HOURLY = "SELECT date_trunc('hour', time) AS h, avg(flow) FROM pump GROUP BY 1"
 AT_ALARM = "FROM alarm a WHERE a.id = p.id AND a.time = p.time"
 LAST_TIMES = "SELECT id, max(time) AS t FROM pump GROUP BY 1"
+NUMBERS = "unnest(ARRAY[1, 2]) WITH ORDINALITY g"
 AROUND_ALARMS = "alarm a JOIN pump p ON p.id = a.id AND p.time BETWEEN a.time - interval '30 min' AND a.time"
 
 
@@ -212,3 +213,41 @@ def test_mistakes_that_other_systems_have_made(plant, sql):
 def test_the_mean_of_integers_still_rounds_as_a_numeric(database, sql):
     database.execute("CREATE TIMESERIES $.m.n WITH DATATYPE=INT32", "INSERT INTO $.m(time, n) VALUES (1, 2), (2, 3)")
     assert [(3,)] == database.rows(sql)
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        # A comma binds less than JOIN, so USING and ON do not see the alarms.
+        "SELECT a.id, count(*) FROM alarm a, pump p JOIN pump q USING (id, time) GROUP BY 1",
+        "SELECT * FROM alarm a, site s LEFT JOIN pump p USING (id) WHERE a.code = 1",
+        "SELECT a.id, k FROM alarm a, site s JOIN pump USING (id) JOIN (VALUES ('b')) v(k) ON k = id AND id = 'b'",
+        "SELECT a.id, s.id FROM alarm a, (SELECT 'a' AS x) r JOIN site s ON id = x",
+        # A row of nulls is not null.
+        "SELECT count((s.id, s.hall)) FROM pump p LEFT JOIN site s ON s.id = p.id",
+        "SELECT to_json(j) FROM (SELECT max(time) AS t, '[1]'::json AS j FROM alarm) v JOIN pump p ON p.time = v.t",
+        f"SELECT * FROM pump p, {NUMBERS} WHERE time = (SELECT max(time) FROM pump q WHERE q.id = p.id)",
+        f"SELECT * FROM (SELECT id FROM site) v, {NUMBERS}",
+        "SELECT (SELECT sum(one + p.flow) FROM (SELECT 1 AS one FROM site) v) FROM pump p",
+        "SELECT (SELECT sum(a.code) FILTER (WHERE two = 2) FROM (SELECT 2 AS two) v, site) FROM alarm a",
+        """SELECT (SELECT count(*) FROM pump "Ä" WHERE "ä".id = 'a') FROM site "ä" """,
+    ],
+)
+def test_names_and_types_keep_their_meaning(plant, sql):
+    check_answer(plant, sql)
+
+
+@pytest.mark.parametrize(
+    ("condition", "times"),
+    [
+        ("time IN (SELECT time::date FROM alarm)", ["2024-10-26 22:00"]),
+        ("time = ANY (SELECT time::date FROM alarm)", ["2024-10-26 22:00"]),
+        ("time <= ALL (SELECT time::date FROM alarm)", ["2024-10-26 22:00"]),
+        ("(id, time) IN (SELECT id, time::timestamp FROM alarm)", ["2024-10-27 03:00"]),
+        ("time::timestamp IN (SELECT time FROM alarm a WHERE a.id = pump.id)", ["2024-10-27 03:00"]),
+    ],
+)
+def test_dates_and_clocks_meet_a_subquery_in_the_zone_of_the_session(plant, condition, times):
+    sql = f"SELECT time FROM pump WHERE id = 'a' AND {condition}"
+    assert [(at(time),) for time in times] == plant.rows(sql)
+    check_answer(plant, sql)

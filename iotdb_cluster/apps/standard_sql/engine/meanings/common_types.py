@@ -9,8 +9,16 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Typ
 from iotdb_cluster.apps.standard_sql.engine.meanings.places import COMPARISONS
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import unsupported
 from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import is_recursion, parts_of
-from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import DOUBLE, REAL, is_numeric, scale_of
-from iotdb_cluster.apps.standard_sql.engine.templates import cast, put, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import (
+    DATE,
+    DOUBLE,
+    REAL,
+    TIMESTAMP,
+    TIMESTAMPTZ,
+    is_numeric,
+    scale_of,
+)
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, column, put, without_parentheses
 
 
 def alternatives_of(node: exp.Expr) -> list[exp.Expr]:
@@ -33,8 +41,10 @@ def give_common_types(node: exp.Expr, types: Types) -> None:
         _keep_decimals(operands, types)
     elif isinstance(node, exp.In) and node.args.get("query"):
         _widen_beside_set(node.this, node.args["query"], types)
+        _convert_clocks(node.this, node.args["query"], types)
     elif isinstance(node, COMPARISONS) and isinstance(node.expression, exp.Any | exp.All):
         _widen_beside_set(node.this, node.expression.this, types)
+        _convert_clocks(node.this, node.expression.this, types)
 
 
 def convert(operand: exp.Expr, type_name: str) -> None:
@@ -106,6 +116,30 @@ def _widen_beside_set(value: exp.Expr, values: exp.Expr, types: Types) -> None:
         kinds = [types.of(value), (types.of(values) or "").removesuffix("[]")]
         if REAL in kinds and any(kind in type_names.INTEGERS or is_numeric(kind) for kind in kinds):
             convert(value, DOUBLE)
+
+
+def _convert_clocks(left: exp.Expr, query: exp.Expr, types: Types) -> None:
+    """Where DuckDB compares with the rows of a subquery, it takes a date or a clock for UTC, whatever the zone."""
+    if not isinstance(query, exp.Query):
+        return
+    row = without_parentheses(left)
+    values = list(row.expressions) if isinstance(row, exp.Tuple) else [left]
+    outputs = types.scopes.outputs(query)
+    if len(values) != len(outputs):
+        return
+    names = [f"<member {number}>" for number in range(len(values))]
+    members: list[exp.Expr] = [column(name) for name in names]
+    for at, (value, output) in enumerate(zip(values, outputs, strict=True)):
+        kinds = types.of(value), types.of_output(output)
+        if kinds in ((DATE, TIMESTAMPTZ), (TIMESTAMP, TIMESTAMPTZ)):
+            convert(value, TIMESTAMPTZ)
+        elif kinds in ((TIMESTAMPTZ, DATE), (TIMESTAMPTZ, TIMESTAMP)):
+            members[at] = cast(members[at], TIMESTAMPTZ)
+    if any(isinstance(member, exp.Cast) for member in members):
+        columns = [exp.to_identifier(name, quoted=True) for name in names]
+        alias = exp.TableAlias(this=exp.to_identifier("<members>", quoted=True), columns=columns)
+        source = exp.From(this=exp.Subquery(this=query.copy(), alias=alias))
+        query.replace(exp.Subquery(this=exp.Select(expressions=members, from_=source)))
 
 
 def _widen_reals(operands: Sequence[exp.Expr], types: Types) -> None:

@@ -188,7 +188,8 @@ def _call_of(function: exp.Expr, use: TableUse) -> _Call | None:
         return None
     # Any other count needs only the number of rows, and its value is tested like a condition.
     if not isinstance(value, exp.Star | exp.Literal):
-        conditions.append(exp.Is(this=exp.paren(value), expression=exp.Null(), negate=True))
+        # IS NOT NULL would look at each member of a row.
+        conditions.append(exp.NullSafeNEQ(this=exp.paren(value), expression=exp.Null()))
     return _Call(node, function, exp.Star(), _all_of(conditions), (_ROW_COUNT,), counts_joined_rows=True)
 
 

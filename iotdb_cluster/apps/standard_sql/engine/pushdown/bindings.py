@@ -4,6 +4,7 @@ A *relation* is anything in FROM or after JOIN. Unlike `meanings/scopes`, which 
 answers only if it is certain, and it follows the tree while rules change it.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from itertools import count
 from typing import NamedTuple
@@ -16,6 +17,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     is_plain_star,
     is_sort_key,
     joins_of,
+    left_side_of,
     relations_of,
     using_names,
 )
@@ -196,6 +198,27 @@ def qualifier_of(relation: exp.Expr) -> str:
     return relation.alias or (relation.name if is_name else "")
 
 
+def star_of(relation: exp.Expr) -> exp.Expr:
+    return exp.Column(this=exp.Star(), table=exp.to_identifier(qualifier_of(relation), quoted=True))
+
+
+def have_own_stars(relations: list[exp.Expr]) -> bool:
+    """True if `star_of` reaches each of them. DuckDB gives its alias to two relations for WITH ORDINALITY."""
+    names = [name_of(relation) for relation in relations]
+    is_numbered = any(relation.args.get(key) for relation in relations for key in ("offset", "ordinality"))
+    return all(names) and len(set(names)) == len(names) and not is_numbered
+
+
+def has_confusable_aliases(tree: exp.Expr) -> bool:
+    """True for an alias "Ä" beside a name "ä". We match them, but DuckDB ignores only the case of ASCII."""
+    identifiers = [each for each in tree.find_all(exp.Identifier) if not each.name.isascii()]
+    spellings = defaultdict(set)
+    for each in identifiers:
+        spellings[each.name.lower()].add(each.name.encode().lower())
+    aliases = (each for each in identifiers if isinstance(each.parent, exp.Alias | exp.TableAlias))
+    return any(len(spellings[alias.name.lower()]) > 1 for alias in aliases)
+
+
 class _Scope(NamedTuple):
     select: exp.Select
     clause: exp.Expr
@@ -210,7 +233,7 @@ def _scopes_around(column: exp.Column) -> Iterator[_Scope | None]:
     clause: exp.Expr = column
     while (parent := clause.parent) is not None:
         if isinstance(parent, exp.Select):
-            yield _scope_in(parent, clause, below)
+            yield from _scopes_in(parent, clause, below)
         elif isinstance(parent, exp.Query) and clause.arg_key not in ("this", "expression", "with_"):
             # This is ORDER BY after a UNION, or a join in parentheses.
             yield None
@@ -220,16 +243,22 @@ def _scopes_around(column: exp.Column) -> Iterator[_Scope | None]:
         clause = parent
 
 
-def _scope_in(select: exp.Select, clause: exp.Expr, below: exp.Expr) -> _Scope | None:
-    """A relation sees those before it, and the condition of a join sees its own relation, too."""
+def _scopes_in(select: exp.Select, clause: exp.Expr, below: exp.Expr) -> Iterator[_Scope | None]:
+    """A relation sees those before it. ON sees the two sides of its join, and only then those before a comma."""
     relations = relations_of(select)
     if any(_is_join_in_parentheses(relation) for relation in relations):
-        return None
-    if isinstance(clause, exp.With | exp.From):
-        relations = []
+        yield None
+    elif isinstance(clause, exp.With | exp.From):
+        yield _Scope(select, clause, [])
     elif isinstance(clause, exp.Join):
-        relations = relations[: (clause.index or 0) + (1 if below is clause.this else 2)]
-    return _Scope(select, clause, relations)
+        earlier = relations[: (clause.index or 0) + 1]
+        if below is not clause.this:
+            left_side = left_side_of(clause, select)
+            yield _Scope(select, clause, [*left_side, clause.this])
+            earlier = earlier[: -len(left_side)]
+        yield _Scope(select, clause, earlier)
+    else:
+        yield _Scope(select, clause, relations)
 
 
 def _is_join_in_parentheses(relation: exp.Expr) -> bool:

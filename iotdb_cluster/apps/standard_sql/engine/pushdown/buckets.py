@@ -8,14 +8,14 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import string_in
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import TIMESTAMP, TIMESTAMPTZ
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import field_of, is_constant
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import field_of, is_constant, zone_in
 from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import fixed_length_us, has_months
 from iotdb_cluster.apps.standard_sql.engine.scans.partials import Windows
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, function_name, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US
-from iotdb_cluster.apps.standard_sql.engine.zones import known_zone, zone_step_us
+from iotdb_cluster.apps.standard_sql.engine.zones import zone_step_us
 
 _CALENDAR_DAYS = {"day": 1, "week": 7, "month": 31, "quarter": 92, "year": 366}
 _LONGEST_US = {
@@ -73,11 +73,11 @@ def bucket_around(time: exp.Expr, statement: Statement) -> Bucket | None:
     if _is_cast(parent, exp.DType.TIMESTAMP):
         return _without_span(_in_zone(_of_clock(parent, statement), statement.zone))
     if isinstance(parent, exp.AtTimeZone):
-        return _without_span(_in_zone(_of_clock(parent, statement), _zone_in(parent.args["zone"])))
+        return _without_span(_in_zone(_of_clock(parent, statement), zone_in(parent.args["zone"])))
     if field_of(parent) == "epoch":
         return _of_epoch(parent)
     if function_name(parent) == "date_trunc" and len(parent.expressions) == 3 and _is_second(time, parent):
-        return _in_zone(_truncated(parent, string_in(parent.expressions[0])), _zone_in(parent.expressions[2]))
+        return _in_zone(_truncated(parent, string_in(parent.expressions[0])), zone_in(parent.expressions[2]))
     if function_name(parent) == "date_bin" and _is_second(time, parent):
         return _bins(parent, TIMESTAMPTZ, statement)
     if function_name(parent) == "time_bucket" and _is_second(time, parent):
@@ -170,7 +170,7 @@ def _zone_of_time_bucket(function: exp.Expr, statement: Statement) -> str | None
         value = argument.expression if is_named else argument
         name = argument.name.lower() if is_named else _name_by_position(position, value)
         if name == "timezone":
-            zone = _zone_in(value)
+            zone = zone_in(value)
         elif name != "origin" and has_months(cast(value.copy(), "INTERVAL"), statement):
             return None
     return zone
@@ -230,10 +230,6 @@ def _of_epoch(extraction: exp.Expr) -> Bucket | None:
 
 def _positive_integer(node: exp.Expr) -> int | None:
     return int(node.name) if isinstance(node, exp.Literal) and node.is_int and int(node.name) > 0 else None
-
-
-def _zone_in(node: exp.Expr) -> str | None:
-    return known_zone(string_in(node) or "")
 
 
 def _around(node: exp.Expr) -> exp.Expr | None:

@@ -20,7 +20,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     is_plain_relation,
     is_scalar,
     is_transparent,
-    relations_of,
+    left_side_of,
     sort_key,
     unqualified,
     using_names,
@@ -156,14 +156,11 @@ def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings
 
 
 def _links_of_using(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Iterator[Link]:
-    relations = relations_of(select)
     for join in binding_joins(relation, select):
         names = using_names(join)
         # In an ASOF join, the last name is no equality.
         for name in names[:-1] if join.method == "ASOF" else names:
-            on_the_left = [
-                each for each in relations[: (join.index or 0) + 1] if bindings.has_column(each, name) is not False
-            ]
+            on_the_left = [each for each in left_side_of(join, select) if bindings.has_column(each, name) is not False]
             # An earlier USING may have merged several columns of this name, but the first one stands for them.
             if not on_the_left or not bindings.has_column(on_the_left[0], name):
                 continue

@@ -5,7 +5,7 @@ That subquery has one row for each tag, and can run first. Its times then bound 
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, qualifier_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, have_own_stars, star_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import is_null_with, sides_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     column_in,
@@ -103,14 +103,15 @@ def _qualify_stars(select: exp.Select) -> bool:
         return False
     if not any(isinstance(item, exp.Star) for item in select.expressions):
         return True
-    names = [qualifier_of(relation) for relation in relations_of(select)]
+    relations = relations_of(select)
     merges_columns = any(join.method == "NATURAL" or using_names(join) for join in joins_of(select))
-    if merges_columns or not all(names) or not all(is_plain_star(item) for item in select.expressions if item.is_star):
+    if merges_columns or not have_own_stars(relations):
+        return False
+    if not all(is_plain_star(item) for item in select.expressions if item.is_star):
         return False
     items: list[exp.Expr] = []
     for item in select.expressions:
-        stars = [exp.Column(this=exp.Star(), table=exp.to_identifier(name, quoted=True)) for name in names]
-        items += stars if isinstance(item, exp.Star) else [item]
+        items += map(star_of, relations) if isinstance(item, exp.Star) else [item]
     select.set("expressions", items)
     return True
 

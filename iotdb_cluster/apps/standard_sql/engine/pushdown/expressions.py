@@ -9,6 +9,7 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import string_in
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
 from iotdb_cluster.apps.standard_sql.engine.templates import column, function_name, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.zones import known_zone
 
 _TRANSLATED_FUNCTIONS = frozenset(
     {"date_bin", "date_part", "date_trunc", "time_bucket", "to_char", "to_date", "to_timestamp", "timezone"}
@@ -81,6 +82,17 @@ def joins_of(select: exp.Select) -> list[exp.Join]:
 def relations_of(select: exp.Select) -> list[exp.Expr]:
     """The tables, subqueries and functions in FROM and after JOIN, in their order."""
     return [clause.this for clause in (select.args.get("from_"), *joins_of(select)) if clause is not None]
+
+
+def is_comma(clause: exp.Expr) -> bool:
+    return isinstance(clause, exp.Join) and has_only(clause, "this")
+
+
+def left_side_of(join: exp.Join, select: exp.Select) -> list[exp.Expr]:
+    """The relations that ON and USING join with the right one. A comma binds less, so they begin after the last one."""
+    earlier = joins_of(select)[: join.index or 0]
+    start = max((number for number, each in enumerate(earlier, 1) if is_comma(each)), default=0)
+    return relations_of(select)[start : len(earlier) + 1]
 
 
 def using_names(clause: exp.Expr) -> list[str]:
@@ -157,6 +169,11 @@ def field_of(node: exp.Expr) -> str | None:
     return None
 
 
+def zone_in(node: exp.Expr) -> str | None:
+    """The zone that a constant names, if it is a known one."""
+    return known_zone(string_in(node) or "")
+
+
 def is_plain_star(item: exp.Expr) -> bool:
     """True for `*` and `name.*`, without DuckDB's EXCLUDE or REPLACE."""
     star = item.this if isinstance(item, exp.Column) else item
@@ -170,6 +187,14 @@ def is_sort_key(node: exp.Expr) -> bool:
     clause = node.parent and node.parent.parent
     is_in_clause = isinstance(clause, exp.Order | exp.Distinct) and isinstance(clause.parent, exp.Select)
     return is_in_clause and isinstance(node.parent, exp.Ordered | exp.Tuple)
+
+
+def sorts_by_selected(column: exp.Column) -> bool:
+    """True if ORDER BY or DISTINCT ON means a column of the result by this name."""
+    select = column.parent_select
+    if select is None or column.table or not is_sort_key(column):
+        return False
+    return any(item.alias_or_name.lower() == column.name.lower() for item in select.expressions)
 
 
 def sort_key(node: exp.Expr, select: exp.Select) -> exp.Expr | None:

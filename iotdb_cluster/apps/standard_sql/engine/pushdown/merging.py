@@ -4,24 +4,33 @@ BI tools wrap each table in this way, and people keep their parameters in a SELE
 """
 
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import NamedTuple
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, Output, name_of, qualifier_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import (
+    Bindings,
+    Output,
+    have_own_stars,
+    name_of,
+    qualifier_of,
+    star_of,
+)
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     conjuncts,
     has_only,
     has_plain_groups,
+    is_comma,
     is_plain_star,
     is_repeatable,
     is_scalar,
-    is_sort_key,
     joins_of,
     qualified,
     relations_of,
     set_on,
     set_where,
+    sorts_by_selected,
     using_names,
     where_of,
 )
@@ -101,8 +110,13 @@ class _Merge:
             return False
         if outer.find(*_WITHOUT_NAMES) is not None or not all(map(self._can_expand, outer.find_all(exp.Star))):
             return False
-        is_first = isinstance(self._subquery.parent, exp.From)
+        clause = self._subquery.parent
+        assert clause is not None
+        is_first = isinstance(clause, exp.From)
         if not self._relations:
+            # Without its comma, the joins after it would also see the relations before it.
+            if is_comma(clause) and any(own is clause and not is_comma(after) for own, after in pairwise(joins)):
+                return False
             # The next relation takes its place, so that one must not be optional. With WHERE, it may have no row.
             neighbour = joins[0].this if is_first and joins else self._subquery
             return bool(joins) and not is_optional(neighbour) and not isinstance(neighbour, exp.Lateral)
@@ -121,8 +135,8 @@ class _Merge:
             return True
         if item.parent is not self._outer:
             return item is star
-        names = [name_of(relation) for relation in relations_of(self._outer) if relation is not self._subquery]
-        return is_plain_star(item) and all(names) and len(set(names)) == len(names)
+        others = [relation for relation in relations_of(self._outer) if relation is not self._subquery]
+        return is_plain_star(item) and have_own_stars(others)
 
     def _inner_uses(self) -> list[_Use] | None:
         """The columns of the subquery's own relations. None if it names anything outside of it."""
@@ -161,7 +175,7 @@ class _Merge:
 
     def _may_change_meaning(self, column: exp.Column) -> bool:
         """For a name that belongs to no relation for certain."""
-        if is_sort_key(column) and not column.table and column.name.lower() in _selected_names(column):
+        if sorts_by_selected(column):
             return False
         names = [part.name for part in column.parts]
         is_own_name = name_of(self._subquery) in map(str.lower, names)
@@ -194,10 +208,21 @@ class _Merge:
             is_nested = column.parent_select is not self._outer
             if is_nested and (self._outer.args.get("group") or column.find_ancestor(exp.AggFunc, exp.Filter)):
                 return False
+            if item.find(exp.Column) is None and self._is_aggregated_with_outer_columns(column):
+                return False
             if id(item) in used:
                 copied_count += sum(1 for _ in item.walk())
             used.add(id(item))
         return copied_count <= _COPIED_NODES_MAX_COUNT
+
+    def _is_aggregated_with_outer_columns(self, column: exp.Column) -> bool:
+        """With a constant in place of the column, that aggregate would pass to a query around this one."""
+        aggregate = column.find_ancestor(exp.AggFunc, exp.Filter, exp.Select)
+        if aggregate is None or isinstance(aggregate, exp.Select):
+            return False
+        whole = aggregate.parent if isinstance(aggregate.parent, exp.Filter) else aggregate
+        relations = [self._bindings.relation_of(each) for each in whole.find_all(exp.Column)]
+        return any(relation is None or relation.parent_select is not self._outer for relation in relations)
 
     # -- the changes
 
@@ -209,14 +234,14 @@ class _Merge:
             return
         for relation in [self._subquery] if qualifier else relations_of(self._outer):
             if relation is not self._subquery:
-                yield _star_of(relation)
+                yield star_of(relation)
                 continue
             passed: exp.Expr | None = None
             for output in outputs:
                 if output.relation is None:
                     yield _named_value(output)
                 elif output.relation is not passed:
-                    yield _star_of(output.relation)
+                    yield star_of(output.relation)
                 passed = output.relation
 
     def _move_relations(self) -> None:
@@ -251,11 +276,6 @@ def _rename(relation: exp.Expr, name: str) -> None:
     alias = relation.args.get("alias") or exp.TableAlias()
     alias.set("this", exp.to_identifier(name, quoted=True))
     relation.set("alias", alias)
-
-
-def _selected_names(column: exp.Column) -> list[str]:
-    select = column.parent_select
-    return [] if select is None else [item.alias_or_name.lower() for item in select.expressions]
 
 
 def _with_own_type(item: exp.Expr) -> exp.Expr | None:
@@ -294,13 +314,9 @@ def _replace(column: exp.Column, output: Output) -> None:
     column.replace(_named_value(output) if is_item else _value_of(output))
 
 
-def _star_of(relation: exp.Expr) -> exp.Expr:
-    return exp.Column(this=exp.Star(), table=exp.to_identifier(qualifier_of(relation), quoted=True))
-
-
 def _without_comma(join: exp.Join) -> exp.Join:
     """A comma binds less than the joins that will follow it."""
-    if has_only(join, "this"):
+    if is_comma(join):
         join.set("kind", "CROSS")
     return join
 

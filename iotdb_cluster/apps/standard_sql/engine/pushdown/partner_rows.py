@@ -21,8 +21,9 @@ from iotdb_cluster.apps.standard_sql.engine.times import TimeRange, joined_range
 from iotdb_cluster.types.filters import CompareOp
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
-_GIVE_FIRST = (CompareOp.EQ, CompareOp.GT, CompareOp.GTEQ)
-_GIVE_LAST = (CompareOp.EQ, CompareOp.LT, CompareOp.LTEQ)
+GIVE_FIRST = (CompareOp.EQ, CompareOp.GT, CompareOp.GTEQ)
+"""The operators of the links that give a table its first time."""
+GIVE_LAST = (CompareOp.EQ, CompareOp.LT, CompareOp.LTEQ)
 
 
 def values_for(links: Sequence[Link], table: Table) -> list[exp.Expr]:
@@ -48,9 +49,9 @@ def bounded_by_rows(selection: Selection, links: Sequence[Link], rows: pa.Table,
             keys += [(table.keys[name], values.combine_chunks())] if values.type == pa.string() else []
         elif name == TIME:
             # An infinite time has no number, so a null bounds nothing.
-            if link.operator in _GIVE_FIRST:
+            if link.operator in GIVE_FIRST:
                 firsts = np.maximum(firsts, values.fill_null(LEAST_TIME).to_numpy())
-            if link.operator in _GIVE_LAST:
+            if link.operator in GIVE_LAST:
                 lasts = np.minimum(lasts, values.fill_null(GREATEST_TIME).to_numpy())
         else:
             selection = _between_extremes(selection, link, values, statement)
@@ -73,7 +74,7 @@ def _between_extremes(selection: Selection, link: Link, values: pa.ChunkedArray,
     is_ordered = pa.types.is_integer(values.type) or pa.types.is_timestamp(values.type) or values.type == pa.date32()
     if not (is_ordered or (pa.types.is_floating(values.type) and pc.all(pc.is_finite(values)).as_py())):
         return selection
-    for operators, operator, extreme in ((_GIVE_FIRST, CompareOp.GTEQ, pc.min), (_GIVE_LAST, CompareOp.LTEQ, pc.max)):
+    for operators, operator, extreme in ((GIVE_FIRST, CompareOp.GTEQ, pc.min), (GIVE_LAST, CompareOp.LTEQ, pc.max)):
         constants = constants_of(pa.table([pa.repeat(extreme(values), 1)], ["extreme"]))
         if link.operator in operators and constants is not None:
             condition = compared(link.own, operator, constants[0])

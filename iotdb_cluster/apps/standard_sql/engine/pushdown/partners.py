@@ -14,10 +14,15 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, qualifier_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import compared
-from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import Link, requirements_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import Link, Requirements, requirements_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.early_queries import ROWS_MAX_COUNT, Runner, needed_ctes, run_first
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, is_about_keys, unqualified
-from iotdb_cluster.apps.standard_sql.engine.pushdown.partner_rows import bounded_by_rows, values_for
+from iotdb_cluster.apps.standard_sql.engine.pushdown.partner_rows import (
+    GIVE_FIRST,
+    GIVE_LAST,
+    bounded_by_rows,
+    values_for,
+)
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse, needed_columns
 from iotdb_cluster.apps.standard_sql.engine.pushdown.time_bounds import possible_times
 from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
@@ -42,10 +47,12 @@ def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, ru
     """Replace each partner that has few rows, and that could bound a table, by these rows."""
     tried: list[exp.Expr] = []
     while len(tried) < _RUNS_MAX_COUNT:
-        untried = [each for each in _promising(tree, bindings, statement) if not any(each is old for old in tried)]
+        required = _Required(bindings)
+        promising = _promising(tree, required, bindings, statement)
+        untried = [each for each in promising if not any(each is old for old in tried)]
         if not untried:
             return
-        partner = min(untried, key=lambda relation: _likely_size(relation, bindings))
+        partner = min(untried, key=lambda relation: _likely_size(relation, required, bindings))
         tried.append(partner)
         _replace_by_its_rows(partner, bindings, runner)
 
@@ -86,21 +93,34 @@ def _by_partner(links: Sequence[Link]) -> Iterator[tuple[exp.Expr, list[Link]]]:
 # -- which partners run first
 
 
-def _promising(tree: exp.Expr, bindings: Bindings, statement: Statement) -> Iterator[exp.Expr]:
+class _Required:
+    """The requirements of each relation, until the tree changes. All links of a large join ask for the same ones."""
+
+    def __init__(self, bindings: Bindings) -> None:
+        self._bindings = bindings
+        self._known: dict[int, Requirements] = {}
+
+    def of(self, relation: exp.Expr) -> Requirements:
+        if id(relation) not in self._known:
+            self._known[id(relation)] = requirements_of(relation, self._bindings)
+        return self._known[id(relation)]
+
+
+def _promising(tree: exp.Expr, required: _Required, bindings: Bindings, statement: Statement) -> Iterator[exp.Expr]:
     """The partners whose rows would tell a table more than is known without them."""
     for node in tree.find_all(exp.Table):
         table = bindings.table_of(node)
         if table is None:
             continue
-        requirements = requirements_of(node, bindings)
+        requirements = required.of(node)
         has_own_times = _names_the_time(requirements.conditions)
         for link in _usable(requirements.links, table, statement):
             if not _reads_tables(link.partner, bindings) or _is_summed(link.partner, bindings):
                 continue
             if _is_of_key(link, table):
-                is_promising = len(table.devices) > 1 and not _lists_its_keys(link, bindings)
+                is_promising = len(table.devices) > 1 and not _lists_its_keys(link, required, bindings)
             else:
-                is_promising = not has_own_times and not _passes_its_times(link, bindings)
+                is_promising = not has_own_times and not _passes_its_times(link, required, bindings)
             if is_promising and bindings.is_self_contained(link.partner):
                 yield link.partner
 
@@ -117,7 +137,7 @@ def _is_summed(relation: exp.Expr, bindings: Bindings) -> bool:
     return any(bindings.only_relation_of(function) is relation for function in select.find_all(exp.Sum, exp.Avg))
 
 
-def _lists_its_keys(link: Link, bindings: Bindings) -> bool:
+def _lists_its_keys(link: Link, required: _Required, bindings: Bindings) -> bool:
     """True if the list of the partner's devices tells its keys as well as its rows would.
 
     A condition on the time of the partner rarely leaves out a device. One on its fields is meant to.
@@ -126,23 +146,23 @@ def _lists_its_keys(link: Link, bindings: Bindings) -> bool:
     if origin is None:
         return False
     node, table, _ = origin
-    conditions = requirements_of(node, bindings).conditions
+    conditions = required.of(node).conditions
     return all(is_about_keys(condition, table) or _names_the_time([condition]) for condition in conditions)
 
 
-def _passes_its_times(link: Link, bindings: Bindings) -> bool:
+def _passes_its_times(link: Link, required: _Required, bindings: Bindings) -> bool:
     """True if the partner has a range of time which the link passes on, as in a join of equal times."""
     table = bindings.table_of(link.partner)
     is_equal_time = table is not None and link.operator is CompareOp.EQ and column_in(link.other, table) == TIME
-    return is_equal_time and _names_the_time(requirements_of(link.partner, bindings).conditions)
+    return is_equal_time and _names_the_time(required.of(link.partner).conditions)
 
 
-def _likely_size(relation: exp.Expr, bindings: Bindings) -> tuple[bool, bool, int]:
+def _likely_size(relation: exp.Expr, required: _Required, bindings: Bindings) -> tuple[bool, bool, int]:
     """Tables come first, because a try of a query may cost all its work. Those with conditions come before others."""
     table = bindings.table_of(relation)
     if table is None:
         return True, False, 0
-    return False, not requirements_of(relation, bindings).conditions, len(table.devices)
+    return False, not required.of(relation).conditions, len(table.devices)
 
 
 def _replace_by_its_rows(partner: exp.Expr, bindings: Bindings, runner: Runner) -> None:
@@ -229,9 +249,9 @@ def _within_its_times(selection: Selection, link: Link, selections: Selections, 
         return selection
     per_second = partner.table.precision.per_second
     bounds = []
-    if partner.times.has_first and link.operator in (CompareOp.EQ, CompareOp.GT, CompareOp.GTEQ):
+    if partner.times.has_first and link.operator in GIVE_FIRST:
         bounds.append((CompareOp.GTEQ, partner.times.first * SECOND_US // per_second - trend.slack_us))
-    if partner.times.has_last and link.operator in (CompareOp.EQ, CompareOp.LT, CompareOp.LTEQ):
+    if partner.times.has_last and link.operator in GIVE_LAST:
         bounds.append((CompareOp.LTEQ, partner.times.last * SECOND_US // per_second + trend.slack_us))
     for operator, micros in bounds:
         condition = compared(link.own, operator, _at_time(link.other, micros))

@@ -9,8 +9,8 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     is_plain_relation,
     is_repeatable,
-    is_sort_key,
     joins_of,
+    sorts_by_selected,
     using_names,
 )
 from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_nearest_partner, select_around
@@ -70,7 +70,7 @@ class TableUse:
                 return None
             name = self.table.column_named(each.name)
             # ORDER BY prefers a selected column, whose own expression counts where it is selected.
-            is_selected = relation is None and is_sort_key(each) and each.name.lower() in _selected_names(each)
+            is_selected = relation is None and sorts_by_selected(each)
             if name is not None and (relation is None or relation is self.node) and not is_selected:
                 columns.append((each, name))
         return columns
@@ -93,11 +93,6 @@ def needed_columns(node: exp.Table, table: Table) -> list[str]:
         return list(table.schema.names)
     names = {identifier.name.lower() for identifier in node.root().find_all(exp.Identifier)}
     return [name for name in table.schema.names if name.lower() in names] or [TIME]
-
-
-def _selected_names(column: exp.Column) -> list[str]:
-    select = column.parent_select
-    return [] if select is None else [item.alias_or_name.lower() for item in select.expressions]
 
 
 def _reaches_whole_rows(part: exp.Expr, node: exp.Table, table: Table) -> bool:

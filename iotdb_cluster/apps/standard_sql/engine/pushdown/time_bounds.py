@@ -32,6 +32,8 @@ _NO_TIMES = TimeRange(1, 0)
 _ALL_TIMES: TimeRanges = (TimeRange(),)
 _CONSTANTS_MAX_COUNT = 8
 """Each constant of a comparison may cost a search."""
+_SEARCHES_MAX_COUNT = 16
+"""Of the choices of one OR. Each search runs up to ten statements in DuckDB."""
 
 _PLAIN_INSTANT = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{1,6})?(Z|[-+](0\d|1[0-4])(:[0-5]\d)?)", re.ASCII)
 """Dashboards and drivers write times in this form. It means the same to Python, DuckDB and PostgreSQL."""
@@ -61,8 +63,11 @@ def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, i
     if not any(table.is_time(column_in(each, table)) for each in condition.find_all(exp.Column)):
         return _ALL_TIMES
     if isinstance(condition, exp.And | exp.Or):
+        is_choice = isinstance(condition, exp.Or) != is_negated
+        if is_choice and _count_searches(condition, table) > _SEARCHES_MAX_COUNT:
+            return _ALL_TIMES
         parts = [possible_times(part, table, statement, is_negated=is_negated) for part in condition.flatten()]
-        return _combined(parts, is_choice=isinstance(condition, exp.Or) != is_negated)
+        return _combined(parts, is_choice=is_choice)
     comparison = comparison_in(condition if is_negated else _of_first_columns(condition))
     if comparison is None:
         return _ALL_TIMES
@@ -74,6 +79,13 @@ def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, i
         for operator, constant in zip(operators, comparison.constants, strict=True)
     ]
     return _combined(parts, is_choice=comparison.is_choice != is_negated)
+
+
+def _count_searches(condition: exp.Expr, table: Table) -> int:
+    """The comparisons of an expression of the time. Those of the time itself need no search."""
+    comparisons = filter(None, map(comparison_in, condition.find_all(exp.Predicate)))
+    subjects = [each.subject for each in comparisons if not isinstance(each.subject, exp.Column)]
+    return sum(any(column_in(each, table) == TIME for each in subject.find_all(exp.Column)) for subject in subjects)
 
 
 def _combined(parts: Sequence[TimeRanges], *, is_choice: bool) -> TimeRanges:

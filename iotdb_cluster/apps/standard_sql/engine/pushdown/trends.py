@@ -5,13 +5,12 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.meanings.rules import string_in
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, field_of, is_constant
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, field_of, is_constant, zone_in
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, function_name, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US
-from iotdb_cluster.apps.standard_sql.engine.zones import known_zone, zone_step_us
+from iotdb_cluster.apps.standard_sql.engine.zones import zone_step_us
 
 QUARTER_US = HOUR_US // 4
 
@@ -118,11 +117,11 @@ def _of_time(node: exp.Expr, operand: exp.Expr, inner: Trend, statement: Stateme
     if isinstance(node, exp.Date) and len(list(node.iter_expressions())) == 1:
         return _in_zone(inner, statement.zone, statement)
     if isinstance(node, exp.AtTimeZone) and operand is node.this:
-        return _in_zone(inner, _zone_in(node.args["zone"]), statement)
+        return _in_zone(inner, zone_in(node.args["zone"]), statement)
     if name == "timezone" and is_second_argument:
-        return _in_zone(inner, _zone_in(arguments[0]), statement)
+        return _in_zone(inner, zone_in(arguments[0]), statement)
     if name == "date_trunc" and is_second_argument:
-        return _in_zone(inner, _zone_in(arguments[2]) if arguments[2:] else statement.zone, statement)
+        return _in_zone(inner, zone_in(arguments[2]) if arguments[2:] else statement.zone, statement)
     if name in ("date_bin", "time_bucket") and is_second_argument:
         trend = inner._replace(is_aligned=False)
         # The further arguments of `time_bucket` may be a zone, or an offset with months.
@@ -139,10 +138,6 @@ def _in_zone(trend: Trend, zone: str | None, statement: Statement) -> Trend:
         zone is not None and not zone_step_us(zone) % QUARTER_US and not zone_step_us(statement.zone) % QUARTER_US
     )
     return trend._replace(slack_us=trend.slack_us + _ZONE_SLACK_US, is_aligned=trend.is_aligned and is_regular)
-
-
-def _zone_in(node: exp.Expr) -> str | None:
-    return known_zone(string_in(node) or "")
 
 
 def _interval_text(constant: exp.Expr, statement: Statement) -> str | None:
