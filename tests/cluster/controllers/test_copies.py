@@ -88,7 +88,7 @@ class World:
         self.book = MoveBook().plan(SOURCE, TARGET, [1]).plan(SOURCE, TARGET, [2])
         self.data_members = []
         self.spare_bytes = 1 << 40
-        settings = SimpleNamespace(heartbeat_interval_ms=250, connection_time_out_ms=1_000)
+        settings = SimpleNamespace(heartbeat_interval_ms=250, connection_time_out_ms=1_000, disk_reserve_mb=16)
         self.now_ms = 0
         self.members_of_source = [7]
         clock = SimpleNamespace(now_ms=lambda: self.now_ms)

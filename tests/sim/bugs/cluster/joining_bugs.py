@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from iotdb_cluster.server.requests.ingest import joining
+from iotdb_cluster.server.requests.ingest import joining, layout
 from iotdb_cluster.server.requests.ingest.joining import errors_by_request
 from iotdb_cluster.storage.columns.block_rows import chosen_rows, merged_blocks
 from iotdb_cluster.storage.columns.blocks import ENDS
@@ -28,12 +28,12 @@ def merging_keeps_one_row_of_each_device(blocks):
     return chosen_rows(block, last_rows), rows[last_rows]
 
 
-def _bug(attribute, replacement):
-    return Bug(replacement.__name__, joining, attribute, replacement, 3)
+def _bug(module, attribute, replacement):
+    return Bug(replacement.__name__, module, attribute, replacement, 3)
 
 
 BUGS = [
-    _bug("errors_by_request", only_the_sender_hears_of_errors),
-    _bug("merged_blocks", merged_rows_keep_their_old_positions),
-    _bug("merged_blocks", merging_keeps_one_row_of_each_device),
+    _bug(joining, "errors_by_request", only_the_sender_hears_of_errors),
+    _bug(layout, "merged_blocks", merged_rows_keep_their_old_positions),
+    _bug(layout, "merged_blocks", merging_keeps_one_row_of_each_device),
 ]

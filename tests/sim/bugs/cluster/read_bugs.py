@@ -7,7 +7,8 @@ from iotdb_cluster.server.query.remote.calls import ScanRequest
 from iotdb_cluster.server.query.scan import devices, store_pages, whole_devices
 from iotdb_cluster.server.query.scan.aggregate_pages import _PageAggregator, aggregate_page
 from iotdb_cluster.server.query.scan.sources import Sources
-from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
+from iotdb_cluster.storage.timeseries.read import database_reader
+from iotdb_cluster.storage.timeseries.read.deletion_lookup import deletion_lookup
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
 from iotdb_cluster.storage.timeseries.read.last_points import LastPointSearch
 from tests.sim.bugs.group.bugs import Bug
@@ -22,9 +23,9 @@ _page = DeviceScanner.page
 _homes = devices._homes
 
 
-def many_series_ignore_deletions(self, source):
+def many_series_ignore_deletions(devices, deletions):
     """The reader of many series returns deleted points."""
-    return iter(())
+    return deletion_lookup(devices, ())
 
 
 def overwritten_points_count_twice(self, scan, aggregation, pages):
@@ -102,7 +103,7 @@ def _bug(owner, attribute, replacement, budget, also=None):
 _UNCHECKED = _bug(devices, "ScanRequest", scan_names_no_slots, 0)
 
 BUGS = [
-    (_bug(DatabaseReader, "_deletions_in", many_series_ignore_deletions, 10), _seeds_of(World)),
+    (_bug(database_reader, "deletion_lookup", many_series_ignore_deletions, 10), _seeds_of(World)),
     (_bug(_PageAggregator, "__init__", overwritten_points_count_twice, 20), _seeds_of(World)),
     (_bug(Sources, "last_point", last_value_outlives_its_overwrite, 20), _seeds_of(World, is_low=False)),
     (_bug(LastPointSearch, "run", last_points_are_in_the_last_rows, 20), _seeds_of(World)),
