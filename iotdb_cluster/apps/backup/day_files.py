@@ -110,8 +110,8 @@ class DayFormat:
 
     def _schema(self, names: list[str]) -> Any:
         fields = [pa.field("device", pa.string()), pa.field("time", time_type(self.precision))]
-        for name, key in zip(names, self._columns, strict=True):
-            fields.append(pa.field(name, self._types[key], metadata={_MEASUREMENT: key[0]}))
+        for name, (node, data_type) in zip(names, self._columns, strict=True):
+            fields.append(pa.field(name, self._types[node, data_type], metadata={_MEASUREMENT: node}))
         # A tag never changes the name of a measurement's column.
         taken = {*RESERVED_NAMES, *map(str.lower, names)}
         for key in self._tag_keys:

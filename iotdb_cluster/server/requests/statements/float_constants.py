@@ -49,8 +49,9 @@ async def find_changed_comparison(
 
 def _rounded_constants(select: Query) -> Iterator[tuple[str, str]]:
     """Each path of a comparison with each constant that is another number if the path is FLOAT than if it is DOUBLE."""
-    expressions = [*[item.expression for item in select.items], select.where, select.having, select.control]
-    comparisons = [call for each in filter(None, expressions) for call in _calls_in(each, COMPARING)]
+    clauses = [each for each in (select.where, select.having, select.control) if each is not None]
+    expressions = [*[item.expression for item in select.items], *clauses]
+    comparisons = [call for each in expressions for call in _calls_in(each, COMPARING)]
     # Arithmetic rounds its constants, too, as in `f + 999.9 != 0`.
     calls = [call for each in comparisons for call in _calls_in(each, COMPARING | ARITHMETIC)]
     for call in dict.fromkeys(calls):
