@@ -32,7 +32,7 @@ def read_cells(reader: PayloadReader, rows: int, special_kinds: tuple[CellKind, 
     count = int(ends[-1])
     values, name_of, kind_of = [_aligned(reader, width * count) for width in (8, 4, 1)]
     _aligned(reader, 0)
-    names = _names_in(reader.blob())
+    names = _names_in(reader.blob(), count)
     _check_name_numbers(np.frombuffer(name_of, "<u4"), ends, len(names))
     texts = _aligned(reader, _text_bytes(values, kind_of, PLAIN_KINDS + special_kinds, reader.left))
     return CellList(names, special_kinds, packed_ends, name_of, kind_of, values, texts)
@@ -43,7 +43,10 @@ def _aligned(reader: PayloadReader, size: int) -> memoryview:
     return reader.view(size)
 
 
-def _names_in(data: bytes) -> tuple[str, ...]:
+def _names_in(data: bytes, value_count: int) -> tuple[str, ...]:
+    """The names are counted first, because a short one takes 30 times its bytes when it is decoded."""
+    if (count := data.count(_BETWEEN_NAMES) + 1) > value_count:
+        raise MalformedInput(f"{_WHAT}: {count} measurements for {value_count} values")
     try:
         names = tuple(map(bytes.decode, data.split(_BETWEEN_NAMES)))
     except UnicodeDecodeError:
@@ -58,6 +61,9 @@ def _check_name_numbers(name_of: np.ndarray, ends: np.ndarray, count: int) -> No
     ascends[ends[:-1] - 1] = True
     if not ascends.all() or name_of.max() >= count:
         raise MalformedInput(f"{_WHAT}: the values of a row do not belong to ascending ones of {count} measurements")
+    # Memory keeps all names of a block. Only those with a value belong to a series, and so count towards a limit.
+    if not np.bincount(name_of, minlength=count).all():
+        raise MalformedInput(f"{_WHAT}: a measurement without a value")
 
 
 def _text_bytes(values: Packed, kind_of: Packed, kinds: tuple[CellKind, ...], max_bytes: int) -> int:

@@ -87,6 +87,8 @@ def numbers(dtype, *values):
         ("ends", numbers("<i4", 2, 2**31 - 1), "bytes wanted"),
         ("names", ("t", "s"), "not sorted"),
         ("names", ("s", "s"), "comes twice"),
+        ("names", ("s", "t", "u"), "a measurement without a value"),
+        ("names", ("",) * 4, "4 measurements for 3 values"),
         ("name_of", numbers("<i4", 1, 1, 0), "ascending"),
         ("name_of", numbers("<i4", 0, 2, 0), "of 2 measurements"),
         ("name_of", numbers("<i4", 0, 1, -1), "of 2 measurements"),
