@@ -98,6 +98,18 @@ def test_cached_sums_follow_each_change_of_the_visible_points(bench_over, monkey
     assert [118, 98] == sums()
 
 
+def test_a_cached_sum_is_not_found_after_a_deletion_of_the_same_times_in_another_series(bench_over):
+    bench = bench_over()
+    bench.device("root.sg.d", s=I, t=I)
+    bench.write(tablet("root.sg.d", dict.fromkeys("st", (I, [1] * 100)), list(range(100))))
+    bench.flush()
+    # The second round first replaces both deletions of the first one. So both rounds end with the same two spans.
+    for name, sums in [("s", [95, 100]), ("t", [95, 99])]:
+        bench.write(DeletePlan(9, "root.sg.d.s", 5), DeletePlan(5, f"root.sg.d.{name}", 5))
+        found = aggregated(bench.store, {"root.sg.d.s": I, "root.sg.d.t": I}, {Function.SUM}, EVER)
+        assert sums == [total for (total,) in found.values()]
+
+
 @pytest.fixture
 def flushed(bench_over):
     bench = bench_over(statistics_rows=2)

@@ -10,7 +10,6 @@ from itertools import pairwise
 from typing import NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.frames import Mask, ranges
 from iotdb_cluster.storage.columns.runs import Positions
@@ -43,20 +42,19 @@ class DeletionLookup:
 
     def __init__(self, devices: tuple[str, ...], deletions: Sequence[Deletion]) -> None:
         places = {WILDCARD: ALL_MEASUREMENTS}
-        masks: list[NDArray[np.uint8]] = []
+        division = _Division(len(devices))
         rows: list[tuple[int, int, int, int]] = []
         counts: list[int] = []
         for target, alike in _by_target(deletions).items():
             for is_affected, measurement in affected_devices(devices, target):
                 place = places.setdefault(measurement, len(places))
-                masks.append(np.packbits(is_affected))
+                division.add(is_affected)
                 rows += [(each.number, each.since, each.until, place) for each in alike]
                 counts.append(len(alike))
         self.measurements = tuple(places)
         self._last_number = max([row[0] for row in rows], default=None)
-        self._class_of, is_in_class = _classes(masks, len(devices))
-        self._class_count = len(is_in_class)
-        classes, targets = is_in_class.nonzero()
+        self._class_of, classes, targets = division.classes()
+        self._class_count = int(self._class_of.max(initial=0)) + 1
         sizes = np.array(counts, np.int64)
         self._classes = classes.repeat(sizes[targets])
         """With the four arrays below, it has an entry for each class and each of its deletions, sorted by class."""
@@ -96,16 +94,41 @@ def _by_target(deletions: Sequence[Deletion]) -> dict[Target, list[Deletion]]:
     return groups
 
 
-def _classes(masks: Sequence[NDArray[np.uint8]], device_count: int) -> tuple[Positions, Mask]:
-    """The class of each device, and for each class the masks that have its devices. The masks are packed to bits."""
-    if not masks:
-        return np.zeros(device_count, np.int64), np.zeros((1, 0), np.bool_)
-    bits = np.zeros((device_count, (len(masks) + 7) // 8), np.uint8)
-    for byte in range(bits.shape[1]):
-        eight = np.unpackbits(np.array(masks[8 * byte : 8 * byte + 8]), axis=1, count=device_count)
-        bits[:, byte] = np.packbits(eight, axis=0)[0]
-    _, firsts, class_of = np.unique(bits.view(f"V{bits.shape[1]}").ravel(), return_index=True, return_inverse=True)
-    return class_of, np.unpackbits(bits[firsts], axis=1, count=len(masks)).view(np.bool_)
+class _Division:
+    """Divides devices into classes, one mask after the other.
+
+    The devices of a mask move from their old classes to new ones, each of which remembers the old one and the mask.
+    So no table has a cell for each device and mask, of which there may be tens of thousands each.
+    """
+
+    def __init__(self, device_count: int) -> None:
+        self._class_of = np.zeros(device_count, np.int64)
+        self._count = 1
+        """Class 0 has the devices of no mask."""
+        self._parents = [np.zeros(1, np.int64)]
+        """The old class of each class: first for class 0, then for those of each mask."""
+
+    def add(self, mask: Mask) -> None:
+        (places,) = mask.nonzero()
+        parents, own = np.unique(self._class_of[places], return_inverse=True)
+        self._class_of[places] = self._count + own
+        self._count += len(parents)
+        self._parents.append(parents)
+
+    def classes(self) -> tuple[Positions, Positions, Positions]:
+        """The final class of each device. Then for each pair of a class and one of its masks: both numbers, sorted."""
+        parent_of = np.concatenate(self._parents)
+        mask_of = np.arange(-1, len(self._parents) - 1).repeat(list(map(len, self._parents)))
+        ancestors, class_of = np.unique(self._class_of, return_inverse=True)
+        classes = np.arange(len(ancestors))
+        pairs = [np.empty((2, 0), np.int64)]
+        while (has_mask := ancestors > 0).any():
+            classes, ancestors = classes[has_mask], ancestors[has_mask]
+            pairs.append(np.array([classes, mask_of[ancestors]]))
+            ancestors = parent_of[ancestors]
+        classes, masks = np.concatenate(pairs, axis=1)
+        order = np.lexsort((masks, classes))
+        return class_of, classes[order], masks[order]
 
 
 _cached_lookup = lru_cache(16)(DeletionLookup)
