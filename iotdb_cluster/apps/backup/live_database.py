@@ -13,6 +13,7 @@ from iotdb_cluster.client.calls.row_calls import RowCalls
 from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.cluster.metagroup.databases.tag_keys import PathKeys
+from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RulesAdded
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, Positions, block_of
 from iotdb_cluster.storage.columns.expired_rows import count_expired_points
@@ -58,6 +59,14 @@ class LiveDatabase:
         for plans in series_calls(self.path, series, state_of(self._calls).format):
             without_alias += self._calls.call("mergeSchema", self.path, plans, None, False)
         return without_alias
+
+    def record_expiry(self, times: Mapping[str, int]) -> None:
+        """Tell continuous queries and pipes that points up to these times may be missing. That deletes nothing."""
+        step = RulesAdded(expired=tuple(times.items()), is_restore=True)
+        self._calls.call("backupStep", step.encode(), None)
+
+    def has_points(self, devices: Sequence[str], first: int, last: int) -> bool:
+        return any(len(block) for block in self._reads.scan(devices, None, first, last, RowChoice.WITH_VALUES))
 
     def types_below(self, path: str) -> dict[str, SeriesTypes]:
         """The series at or below a device, by device. Similar devices share one mapping."""

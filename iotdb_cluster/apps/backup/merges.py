@@ -13,9 +13,11 @@ import numpy as np
 
 from iotdb_cluster.apps.backup.archive import Archive, BackupGeneration
 from iotdb_cluster.apps.backup.live_database import LiveDatabase, SeriesTypes
+from iotdb_cluster.apps.backup.parts import expired_times
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.restores import group_limit_of
 from iotdb_cluster.apps.backup.saved_rows import files_within, renamed_path, runs_in, saved_rows
+from iotdb_cluster.sql.times import UNITS_NS
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows, rows_by_device
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, NUMBERS, Values, blank, fitting, native
@@ -25,7 +27,7 @@ from iotdb_cluster.types.paths import path_above, series_path
 from iotdb_cluster.types.patterns import BELOW, Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType, Measurement
-from iotdb_cluster.types.ttl_rules import expired_for
+from iotdb_cluster.types.ttl_rules import expired_for, rule_for
 from iotdb_cluster.types.widening import may_round, widening_advice
 
 _NOT_CHOSEN, _NO_PLACE = -1, -2
@@ -105,6 +107,8 @@ class Merger:
 
     def run(self) -> MergeCounts:
         self._create_missing_series()
+        if not self._options.is_dry_run:
+            self._record_expiry()
         parts, span = self._generation.databases[self._path], self._options.span
         self._progress.begin(self._live.path, sum(file.rows for part in parts for file in files_within(part, span)))
         for saved in saved_rows(self._archive, parts, span, self._saved_devices):
@@ -153,6 +157,35 @@ class Merger:
             else:
                 found[each.name] = _NO_PLACE
         return found
+
+    # -- expiry --------------------------------------------------------------------------------------------------------
+
+    def _record_expiry(self) -> None:
+        """Tell the cluster how far the saved points had expired, before it gets any of them.
+
+        Otherwise a continuous query would take the rest of a partly expired window for all of it, and replace the
+        result of the whole window. A history that the database has itself is exempt, so its results stay correctable.
+        """
+        saved = expired_times(self._generation.state, self._path, self._generation.databases[self._path])
+        times = {self._renamed(rule): time for rule, time in saved.items()}
+        if max(times.values()) == LEAST_TIME:
+            return
+        devices_by_rule: dict[str, list[str]] = {}
+        for device in self._chosen:
+            devices_by_rule.setdefault(rule_for(device, times), []).append(device)
+        for rule, time in times.items():
+            devices = devices_by_rule.get(rule)
+            if not devices or time == LEAST_TIME or self._has_history_across(devices, time):
+                times[rule] = LEAST_TIME
+        if max(times.values()) != LEAST_TIME:
+            self._live.record_expiry(times)
+
+    def _has_history_across(self, devices: Sequence[str], time: int) -> bool:
+        """True if the database has points of these devices in the day before a time, and in the day after it."""
+        day = self._generation.state.precision.from_ns(UNITS_NS["d"])
+        before = (max(LEAST_TIME, time - day), time)
+        after = (min(GREATEST_TIME, time + 1), min(GREATEST_TIME, time + day))
+        return self._live.has_points(devices, *before) and self._live.has_points(devices, *after)
 
     # -- points --------------------------------------------------------------------------------------------------------
 

@@ -16,15 +16,18 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from tests.apps.backup.conftest import Server, command, fill_plant
 from tests.apps.backup.faults import power_cut
 from tests.nodes.rig import one_node, wait_for
+from tests.project.followers import quick_queries
 
 pytestmark = pytest.mark.slow
 
 HOUR = 3_600_000
+SUM_QUERY = "CREATE CQ c BEGIN SELECT sum(v) INTO root.sums.d(v) FROM root.raw.d GROUP BY(1h) END"
+SUMS = "SELECT v FROM root.sums.d"
 
 
 @pytest.fixture(scope="module")
 def shared_server(tmp_path_factory):
-    with one_node(tmp_path_factory.mktemp("merge")) as node:
+    with one_node(tmp_path_factory.mktemp("merge"), ttl_check_interval_ms=200) as node:
         yield Server(node.client_address, node)
 
 
@@ -168,7 +171,7 @@ def test_a_changed_type_takes_exact_values_and_the_others_are_named(server, dest
 def test_a_continuous_query_computes_the_merged_points_again(server, dest, merge):
     server.sql(
         f"INSERT INTO root.raw.d(time, v) VALUES (0, 1), (1, 2), ({HOUR}, 4)",
-        "CREATE CQ c BEGIN SELECT sum(v) INTO root.sums.d(v) FROM root.raw.d GROUP BY(1h) END",
+        SUM_QUERY,
     )
     server.run("backup", dest)
     server.sql("DELETE FROM root.raw.d.v WHERE time >= 1")
@@ -177,13 +180,47 @@ def test_a_continuous_query_computes_the_merged_points_again(server, dest, merge
     wait_for(lambda: server.sql("SELECT v FROM root.sums.d") == [(0, 3), (HOUR, 4)], "the sums after the merge")
 
 
+def save_a_cut_window(server, dest):
+    """Back up the sum 3 of an hour whose first point has expired, and forget everything. Returns that hour."""
+    start = (time.time_ns() // 10**6 // HOUR - 10) * HOUR
+    server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 1), ({start + HOUR - 1}, 2)", SUM_QUERY)
+    wait_for(lambda: [(start, 3)] == server.sql(SUMS), "the sum")
+    server.sql(f"SET TTL TO root.raw {time.time_ns() // 10**6 - start - HOUR // 2}")
+    wait_for(lambda: 1 == len(server.sql("SELECT v FROM root.raw.d")), "the first point expires")
+    server.run("backup", dest)
+    server.sql("DROP CQ c", "DROP DATABASE root.**")
+    return start
+
+
+@pytest.mark.parametrize("target", ["root.raw", "root.renamed"])
+def test_a_query_that_is_created_again_keeps_the_merged_result_of_a_partly_expired_window(server, dest, merge, target):
+    with quick_queries():
+        start = save_a_cut_window(server, dest)
+        # A device with an unset clock has come first. Its point is no history of the cut window.
+        server.sql(f"INSERT INTO {target}.d(time, v) VALUES (0, 8), ({start + HOUR}, 4)")
+        merge("--database", "root.raw", "--as", target)
+        merge("--database", "root.sums")
+        server.sql(SUM_QUERY.replace("root.raw", target))
+        wait_for(lambda: (start + HOUR, 4) in server.sql(SUMS), "the query has run")
+    assert [(0, 8), (start, 3), (start + HOUR, 4)] == server.sql(SUMS)
+
+
+def test_a_merge_into_a_longer_history_lets_corrections_reach_its_results(server, dest, merge):
+    with quick_queries():
+        start = save_a_cut_window(server, dest)
+        server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 1), ({start + HOUR}, 4)", SUM_QUERY)
+        merge("--database", "root.raw")
+        server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 5)")
+        wait_for(lambda: [(start, 7), (start + HOUR, 4)] == server.sql(SUMS), "the corrected sum")
+
+
 def test_a_dropped_target_gets_the_results_of_expired_points_back(server, dest, merge):
     recent = (time.time_ns() // 10**6 // HOUR - 3) * HOUR
     sums, results = "SELECT v FROM root.sums.d", [(0, 3), (recent, 4)]
     server.sql(
         "SET TIME_ZONE = 'UTC'",
         f"INSERT INTO root.raw.d(time, v) VALUES (0, 1), (1, 2), ({recent}, 4)",
-        "CREATE CQ c BEGIN SELECT sum(v) INTO root.sums.d(v) FROM root.raw.d GROUP BY(1h) END",
+        SUM_QUERY,
     )
     wait_for(lambda: server.sql(sums) == results, "the sums")
     server.sql("SET TTL TO root.raw 30d", "SET TTL TO root.sums 100y")
