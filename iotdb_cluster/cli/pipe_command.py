@@ -15,7 +15,7 @@ from iotdb_cluster.apps.pipe.client import PipeClient
 from iotdb_cluster.apps.pipe.pace import Pace, Timer
 from iotdb_cluster.apps.pipe.saved_values import LABELS_FILE, SavedValues
 from iotdb_cluster.apps.pipe.sender import PipeSender
-from iotdb_cluster.apps.pipe.verification import Verdict, Verification
+from iotdb_cluster.apps.pipe.verification import Mismatch, Verdict, Verification
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, complain, or_from_file, say
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import client_nodes
@@ -39,6 +39,15 @@ REFUSED_STATUS = 2
 """The exit status if another start would not help. A service manager should not restart the sender then."""
 _DIFFERENCES_SHOWN = 200
 _OVERWRITE = "If the edge is right, --overwrite DIRECTORY saves what the centre has there, and then replaces it"
+_REMEDIES = {
+    Mismatch.MISSING: "--repair sends what is missing at the centre",
+    Mismatch.CONFLICT: _OVERWRITE,
+    Mismatch.OTHER_TYPE: "For a series with two types, follow 'A series is left out' in docs/pipes.md",
+    Mismatch.SURPLUS: (
+        "What only the centre has may be the only copy, so it stays, unless the sender still has a DELETE to send. "
+        "--verify without --deletes ignores it"
+    ),
+}
 
 
 class _Stopped(BaseException):
@@ -247,9 +256,15 @@ def _verify(edge: PipeClient, centre: PipeClient, options: PipeOptions) -> None:
     if verdict.differences:
         shown = f", of which {_DIFFERENCES_SHOWN} are shown" if len(verdict.differences) > _DIFFERENCES_SHOWN else ""
         count = counted(len(verdict.differences), "difference")
-        remedy = _OVERWRITE if verdict.has_conflicts else "--repair sends what is missing at the centre"
-        raise CommandRefused(f"the sides are not equal: {count}{shown}. {remedy}")
+        raise CommandRefused(f"the sides are not equal: {count}{shown}. {_remedy_text(verdict.mismatches)}")
     say(_proof_text(verdict, with_surplus=options.carries_deletes))
+
+
+def _remedy_text(mismatches: set[Mismatch]) -> str:
+    if Mismatch.CONFLICT in mismatches:
+        # A repair would replace the centre's values without a copy. --overwrite sends the missing points, too.
+        mismatches = mismatches - {Mismatch.MISSING}
+    return ". ".join(remedy for kind, remedy in _REMEDIES.items() if kind in mismatches)
 
 
 def _proof_text(verdict: Verdict, *, with_surplus: bool) -> str:

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC
+from enum import Enum, auto
 from itertools import pairwise
 
 from iotdb_cluster.apps.pipe.client import PipeClient, check_precisions
@@ -28,6 +29,23 @@ _WORDS = {
 }
 
 
+class Mismatch(Enum):
+    """The kinds of difference that need different remedies."""
+
+    MISSING = auto()
+    CONFLICT = auto()
+    """Both sides have a value or a label, and these differ."""
+    OTHER_TYPE = auto()
+    SURPLUS = auto()
+
+
+_MISMATCHES = {
+    DifferenceKind.MISSING: Mismatch.MISSING,
+    DifferenceKind.SURPLUS: Mismatch.SURPLUS,
+    DifferenceKind.UNEQUAL: Mismatch.CONFLICT,
+}
+
+
 @dataclass(slots=True)
 class _Finding:
     """All differences of one kind in one device."""
@@ -44,8 +62,8 @@ class Verdict:
     """The other points of the edge. They are older than the centre's time to live."""
     expired_until: str | None = None
     """Up to this time, points may have expired at the edge. So it is no difference if only the centre has them."""
-    has_conflicts: bool = False
-    """True if both sides have a value or a label, and these differ."""
+    mismatches: set[Mismatch] = field(default_factory=set)
+    """The kinds of the differences."""
     differences: list[str] = field(default_factory=list)
     """A sentence for each series whose schema differs, and for each device whose points do."""
 
@@ -84,42 +102,41 @@ class Verification:
             remaining = self._compare_schemas()
             # If a series has become comparable only now, its points were not compared. So its difference stands.
             if incomparable <= self._incomparable:
-                of_schema = sorted(set(of_schema) & set(remaining))
+                of_schema = {sentence: kind for sentence, kind in of_schema.items() if sentence in remaining}
             spans = joined(span for finding in of_points.values() for span in finding.spans)
             of_points = self._compare(self._pieces(spans, tuple(sorted({device for device, _ in of_points}))))
         verdict = self._verdict
-        verdict.differences = [*of_schema, *(self._sentence(*key, of_points[key]) for key in of_points)]
-        verdict.has_conflicts |= any(kind is DifferenceKind.UNEQUAL for _, kind in of_points)
+        verdict.differences = [*sorted(of_schema), *(self._sentence(*key, of_points[key]) for key in of_points)]
+        verdict.mismatches = {*of_schema.values(), *(_MISMATCHES[kind] for _, kind in of_points)}
         if (expired := self._edge.deleted.latest) != LEAST_TIME:
             verdict.expired_until = self._time_text(expired) or str(expired)
         return verdict
 
-    def _compare_schemas(self) -> list[str]:
+    def _compare_schemas(self) -> dict[str, Mismatch]:
+        """A sentence for each difference, and its kind."""
         edge = self._edge.schema(PipeSchema())
         centre = self._centre.schema(edge)
         differences = device_differences(edge, centre)
         database = self._edge.database.path
         self._incomparable = {series.key for series in left_out_series(device_differences(centre, edge))}
-        self._verdict.has_conflicts = any(diff.other_labels for diff in differences.values())
-        sentences = []
+        found: dict[str, Mismatch] = {}
         for left_out in left_out_series(differences):
             if left_out.centre_type is None:
-                sentences.append(f"{series_text(database, *left_out.key)} is missing at the centre")
+                found[f"{series_text(database, *left_out.key)} is missing at the centre"] = Mismatch.MISSING
             else:
-                sentences.append(left_out_text(database, left_out))
+                found[left_out_text(database, left_out)] = Mismatch.OTHER_TYPE
         for device, diff in differences.items():
             for series, _ in diff.other_labels:
-                sentences.append(
-                    f"{series_text(database, device, series.name)} has other tags, attributes or another alias"
-                )
+                name = series_text(database, device, series.name)
+                found[f"{name} has other tags, attributes or another alias"] = Mismatch.CONFLICT
         for path, keys in set(edge.tag_keys) - set(centre.tag_keys):
-            sentences.append(f"{current_path_text(database + path)} lacks the tag keys {', '.join(keys)} at the centre")
+            name = current_path_text(database + path)
+            found[f"{name} lacks the tag keys {', '.join(keys)} at the centre"] = Mismatch.MISSING
         if self._with_surplus:
             for device, diff in device_differences(centre, edge).items():
-                sentences += [
-                    f"{series_text(database, device, series.name)} is only at the centre" for series in diff.missing
-                ]
-        return sorted(sentences)
+                for series in diff.missing:
+                    found[f"{series_text(database, device, series.name)} is only at the centre"] = Mismatch.SURPLUS
+        return found
 
     def _compare(self, pieces: Iterator[Piece]) -> dict[tuple[str, DifferenceKind], _Finding]:
         findings: dict[tuple[str, DifferenceKind], _Finding] = {}

@@ -19,6 +19,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
 from iotdb_cluster.cluster.metagroup.peers import introductions
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.types.formats import FORMAT_5
+from tests.apps.backup.conftest import command
 from tests.apps.gateway.rig import gateway, metrics
 from tests.apps.pipe.rig import EIGHT, SOURCE, TARGET, Command, pipe_line, sending, site
 from tests.process.conftest import wait_for
@@ -46,6 +47,27 @@ def test_a_wrong_option_gives_the_status_2(flags, words):
 def edge(edge):
     edge.put("press.bar", [EIGHT, EIGHT + 1_000])
     return edge
+
+
+@pytest.mark.slow
+def test_verify_advises_only_what_can_change_the_differences(edge, centre):
+    def advised(flags):
+        done = command(*shlex.split(pipe_line(edge.nodes, centre.nodes, f"--verify {flags}"))[1:])
+        remedies = ("--repair", "--overwrite", "A series is left out", "without --deletes")
+        return done.status, [remedy for remedy in remedies if remedy in " ".join(done.err.split())]
+
+    assert 0 == command(*shlex.split(pipe_line(edge.nodes, centre.nodes, "--once --deletes"))[1:]).status
+    centre.put("press.bar", [7])
+    assert (1, ["without --deletes"]) == advised("--deletes")
+    centre.put("pump.rpm", [7], "fast")
+    assert (1, ["without --deletes"]) == advised("--deletes")
+    assert (0, []) == advised("")
+    edge.execute(f"CREATE TIMESERIES {SOURCE}.pump.rpm DOUBLE")
+    assert (1, ["A series is left out"]) == advised("")
+    centre.delete("press.bar", EIGHT, EIGHT)
+    assert (1, ["--repair", "A series is left out", "without --deletes"]) == advised("--deletes")
+    centre.put("press.bar", [EIGHT + 1_000], 2.5)
+    assert (1, ["--overwrite", "A series is left out"]) == advised("")
 
 
 @pytest.fixture
