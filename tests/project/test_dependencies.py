@@ -73,7 +73,7 @@ import iotdb_cluster.storage.columns.texts
 @pytest.mark.process
 def test_the_only_private_import_has_a_fallback():
     private = re.compile(r"(?m)^ *(?:from|import) (?!iotdb_cluster|__future__)(?:\w+\._|[\w.]+ import _[a-z])")
-    assert ["texts.py"] == [
+    assert ["arrow_functions.py"] == [
         file.name for file in (PROJECT / "iotdb_cluster").rglob("*.py") if private.search(file.read_text())
     ]
     subprocess.run([sys.executable, "-c", WITHOUT_PRIVATE_MODULE], check=True)

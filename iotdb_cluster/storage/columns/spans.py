@@ -4,13 +4,8 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
+from iotdb_cluster.storage.columns.arrow_functions import TakeOptions, call_function
 from iotdb_cluster.types.block import Packed
-
-try:
-    # The public module has the same names. But it builds hundreds of functions when it loads, which slows each start.
-    from pyarrow._compute import TakeOptions, call_function
-except ImportError:
-    from pyarrow.compute import TakeOptions, call_function
 
 _SMALL_BYTES = 20_000
 """Arrow copies texts faster than numpy, but a call takes 0.05 ms."""

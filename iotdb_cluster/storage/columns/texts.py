@@ -12,17 +12,12 @@ import pyarrow as pa
 
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW, column_from_arrow
+from iotdb_cluster.storage.columns.arrow_functions import CastOptions, call_function
 from iotdb_cluster.storage.columns.blocks import ENDS, present_of, text_buffers
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.values import CONVERTERS, array_of, refused
 from iotdb_cluster.types.block import BlockColumn
 from iotdb_cluster.types.schema import DataType
-
-try:
-    # The public module has the same names. But it builds hundreds of functions when it loads, which slows each start.
-    from pyarrow._compute import CastOptions, call_function
-except ImportError:
-    from pyarrow.compute import CastOptions, call_function
 
 _INTEGER_CHARACTERS = b"0123456789-"
 _DECIMAL_CHARACTERS = b"0123456789+-.eE"

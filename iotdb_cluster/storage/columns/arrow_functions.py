@@ -1,0 +1,11 @@
+"""Calls Arrow's functions without loading `pyarrow.compute`.
+
+That module has the same names. But it builds hundreds of functions when it loads, which slows each start.
+"""
+
+try:
+    from pyarrow._compute import CastOptions, TakeOptions, call_function
+except ImportError:
+    from pyarrow.compute import CastOptions, TakeOptions, call_function
+
+__all__ = ["CastOptions", "TakeOptions", "call_function"]
