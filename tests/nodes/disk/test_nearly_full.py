@@ -128,21 +128,27 @@ def test_a_node_takes_writes_again_when_its_disk_has_room(small, full):
 def test_after_a_sync_has_met_a_quota_the_next_start_knows_that_the_disk_is_full(tmp_path, monkeypatch):
     """A file server reports a full quota only at a sync, and `statvfs` never does."""
 
-    def refuse(*_):
-        raise OSError(errno.EDQUOT, "Disk quota exceeded")
+    def under_quota(function):
+        def call(descriptor, *more):
+            # The nodes of other tests run in this process, too.
+            if os.readlink(f"/proc/self/fd/{descriptor}").startswith(str(tmp_path)):
+                raise OSError(errno.EDQUOT, "Disk quota exceeded")
+            return function(descriptor, *more)
+
+        return call
 
     with one_node(tmp_path, disk_reserve_mb=32) as node:
         with logged_in(node) as session:
             assert 200 == code(session.insert("root.full.d", 1, s="1"))
         wait_for(lambda: node.report().ballast_bytes >= 8 * MIB, "the ballast has grown")
         with monkeypatch.context() as patch:
-            patch.setattr(os, "fdatasync", refuse)
+            patch.setattr(os, "fdatasync", under_quota(os.fdatasync))
             with logged_in(node) as session, suppress(TTransportException):
                 session.client.executeStatement(RPC.TSExecuteStatementReq(session.id, "flush", 1))
             wait_for(lambda: node.exit_status, "the node has exited")
         node.stop()
 
-        monkeypatch.setattr(os, "posix_fallocate", refuse)
+        monkeypatch.setattr(os, "posix_fallocate", under_quota(os.posix_fallocate))
         node.start()
         wait_for(lambda: node.is_ready, "the node has started again")
         with logged_in(node) as session:
