@@ -11,7 +11,7 @@ import pytest
 
 from iotdb_cluster.errors import ClusterError, RequestError
 from tests.apps.backup.conftest import command
-from tests.damage.advice import words_of
+from tests.damage.advice import brought_back, words_of
 from tests.damage.faults import flip
 from tests.damage.history import points_of
 from tests.nodes.rig import wait_for
@@ -51,7 +51,7 @@ def collector(server, acknowledged):
 def test_the_advice_of_status_keeps_the_points_since_the_last_backup(server):
     node = server.node
     server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)")
-    followers = Followers(node, "root.a")
+    followers = Followers(node.client_address, "root.a")
     server.run("backup", "BACKUP")
     (file,) = node.directory.glob("data/*/root.a/*.parquet")
     acknowledged = {(SERIES, 1): 1}
@@ -71,11 +71,25 @@ def test_the_advice_of_status_keeps_the_points_since_the_last_backup(server):
     followers.check()
 
 
+@pytest.mark.parametrize("damaged", ["identity", "raft/*.log", "data/*/manifest", "data/*/schema-*"])
+def test_a_rescue_keeps_the_results_and_the_centre_of_a_deleted_series_and_both_go_on(server, damaged):
+    node = server.node
+    server.sql("INSERT INTO root.a.d(time, s, old) VALUES (1, 1, 7)")
+    followers = Followers(node.client_address, "root.a")
+    server.sql("DELETE TIMESERIES root.a.d.old", "FLUSH", "INSERT INTO root.a.d(time, s) VALUES (2, 2)")
+    node.stop()
+    flip(next(node.directory.glob(damaged)), 0.01)
+    with brought_back(node) as said:
+        assert said is not None
+        server.sql("INSERT INTO root.a.d(time, s) VALUES (3, 3)")
+        followers.check(gone={("d.old", 1): 7}, may_adopt=True)
+
+
 def test_a_rescue_loses_nothing_if_a_collector_reaches_the_empty_node_first(server):
     node = server.node
     acknowledged = {}
     server.sql("INSERT INTO root.a.d(time, s) VALUES (1, 1)")
-    followers = Followers(node, "root.a")
+    followers = Followers(node.client_address, "root.a")
     with collector(server, acknowledged) as next_point:
         next_point()
         server.sql("FLUSH")

@@ -10,8 +10,8 @@ from tests.apps.backup.conftest import Server, command
 from tests.apps.pipe.rig import SOURCE, TARGET, Command, pipe_line, sending, site
 from tests.damage.advice import words_of
 from tests.damage.faults import flip
-from tests.damage.history import points_of
 from tests.nodes.rig import new_nodes, running, wait_for
+from tests.project.followers import Followers, points_below
 
 pytestmark = pytest.mark.slow
 
@@ -42,6 +42,11 @@ def lose_newest_file(node):
     wait_for(lambda: node.is_ready, "the node is ready")
 
 
+def points_of(server):
+    with server.session() as session:
+        return {(f"{SOURCE}.{series}", time): value for (series, time), value in points_below(session, SOURCE).items()}
+
+
 def generations():
     return [int(line.split()[0]) for line in command("backup", "nightly", "--list").out.splitlines()]
 
@@ -54,6 +59,7 @@ def published_values(directory):
 
 def test_keep_spares_the_last_generation_from_before_the_loss(server):
     fill(server)
+    followers = Followers(server.node.client_address, SOURCE)
     for _ in range(2):
         server.run("backup", "nightly")
     lose_newest_file(server.node)
@@ -65,6 +71,7 @@ def test_keep_spares_the_last_generation_from_before_the_loss(server):
     assert restore == words_of("restore", command("restore", "nightly", "--merge", "--node", server.address).err)
     server.run(*restore, "--overwrite")
     assert POINTS == points_of(server)
+    followers.check()
 
     (kept,) = re.findall(r"delete (\S+)", said)
     Path(kept).unlink()
@@ -100,6 +107,7 @@ def test_each_loss_keeps_a_generation_that_has_its_rows(server):
 def test_publish_saves_the_days_of_the_loss_before_it_replaces_them(server):
     write(server, f"({5 * DAY_MS}, 5.5)")
     fill(server)
+    followers = Followers(server.node.client_address, SOURCE)
     server.run("publish", "copy")
     lose_newest_file(server.node)
     for _ in range(2):
@@ -109,6 +117,7 @@ def test_publish_saves_the_days_of_the_loss_before_it_replaces_them(server):
     for path in Path("copy/_before_loss").rglob("*.parquet"):
         server.run("import", path)
     assert POINTS.items() <= points_of(server).items()
+    followers.check()
 
 
 @pytest.mark.process
@@ -140,6 +149,7 @@ def test_a_pipe_neither_replaces_nor_removes_the_lost_points_at_its_centre(tmp_p
 def test_a_running_sender_goes_on_and_its_centre_gives_the_lost_points_back(server, tmp_path):
     server.sql(f"CREATE DATABASE {SOURCE} WITH DATA_REGION_GROUP_NUM=3")
     fill(server)
+    followers = Followers(server.node.client_address, SOURCE)
     with (
         site(tmp_path / "centre", TARGET) as centre,
         sending(tmp_path, pipe_line(server.address, centre.nodes, "--every 200ms --deletes")),
@@ -151,3 +161,4 @@ def test_a_running_sender_goes_on_and_its_centre_gives_the_lost_points_back(serv
         Server(centre.addresses[0]).run("backup", "of-centre")
         server.run("restore", "of-centre", "--database", TARGET, "--as", SOURCE, "--merge", "--overwrite")
     assert POINTS | {(SERIES, 3): 4.5} == points_of(server)
+    followers.check()

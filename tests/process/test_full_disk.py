@@ -15,7 +15,8 @@ from iotdb_cluster.errors import DiskNearlyFull, RequestError
 from iotdb_cluster.types.sizes import MIB
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
-from tests.process.small_disks import fill, running_on_small_disks, set_quota
+from tests.process.small_disks import OTHER_FILE, fill, running_on_small_disks, set_quota
+from tests.project.followers import Followers, points_below
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -131,6 +132,36 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
         wait_for(lambda: takes_writes(session), "writes resume")
         assert days_left * ROWS_A_DAY == rows_of(session)
     assert all(node.is_running for node in cluster.nodes)
+
+
+def test_the_advised_remedies_on_a_full_disk_keep_the_results_and_the_centre(tmp_path):
+    """The test above shows that they free space. Its points would not fit on the disk a second time, at a centre."""
+    cluster = new_cluster(tmp_path, 1, ttl_check_interval_ms=500)
+    now = time.time_ns() // 10**6
+    insert = "INSERT INTO root.plant.press(time, a, b) VALUES ({}, 1.5, 2.5)"
+    with running_on_small_disks(cluster), session_of(cluster) as session:
+        (node,) = cluster.nodes
+        for days in (DAYS, 1):
+            session.execute(insert.format(now - days * DAY_MS))
+        history = points_below(session, "root.plant")
+        followers = Followers((node.ip, node.client_port), "root.plant")
+        wait_for(lambda: report_of(node).ballast_bytes, "the node has a ballast")
+
+        def follow(remedy, points_left):
+            fill(node.directory)
+            wait_for(lambda: not takes_writes(session), "the disk is full")
+            session.execute(remedy)
+            wait_for(lambda: points_left == len(points_below(session, "root.plant")), "the points are gone")
+            (node.directory / OTHER_FILE).unlink()
+            wait_for(lambda: takes_writes(session), "writes resume")
+
+        follow("SET TTL TO root.plant 41d", 2)
+        followers.check(gone=history)
+        follow("DELETE TIMESERIES root.plant.press.b", 1)
+        followers.check(gone=history)
+        follow("DROP DATABASE root.plant", 0)
+        session.execute(insert.format(now - 2 * DAY_MS))
+        followers.check(gone=history, may_adopt=True)
 
 
 def write_until_refused(session, first_day, refusal=DiskNearlyFull):

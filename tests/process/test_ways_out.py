@@ -1,9 +1,10 @@
-"""An operator follows the advice about removing and rejoining nodes, while a collector writes."""
+"""An operator follows the advice about removing and rejoining nodes, beside a collector, a query and a pipe."""
 
 import re
 import shutil
 import subprocess
 import time
+from contextlib import contextmanager
 
 import numpy as np
 import pytest
@@ -12,7 +13,8 @@ from iotdb_cluster.cli.local.client_environment import client_variables
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.types.sizes import MIB
 from tests.process.conftest import PROJECT, wait_for
-from tests.process.machines import Machine, collecting, play, start_all
+from tests.process.machines import CLIENT_PORT, PASSWORD, Machine, collecting, play, start_all
+from tests.project.followers import Followers
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -29,6 +31,16 @@ def advised_command(message):
     return re.search("'iotdb-cluster (.*?)'", message)[1]
 
 
+@contextmanager
+def at_work(machine):
+    """A collector writes meanwhile. In the end, a query and a pipe must have all points of one of its databases."""
+    wait_for(machine.takes_writes, "the database exists")
+    followers = Followers((machine.host, CLIENT_PORT), "root.probe0", PASSWORD)
+    with collecting(machine):
+        yield
+    followers.check()
+
+
 def the_only_seed_is_removed_and_comes_back(site):
     seed, *others = site.machines(3)
     site.init([seed], http_port=0)
@@ -39,7 +51,7 @@ def the_only_seed_is_removed_and_comes_back(site):
         machine.run("add -d")
     settings = load(seed.home / "conf").settings
     wait_for(lambda: 3 == len(client_variables(settings)["IOTDB_NODE"].split(",")), "its services get all nodes")
-    with collecting(others[0]):
+    with at_work(others[0]):
         done = seed.execute(PROJECT / "sbin/remove-node.sh", "-c", "conf", seed.host, "9003", timeout=180)
         assert (0, "removed") == (done.returncode, done.stdout.splitlines()[-1]), done
         wait_for(lambda: not seed.pid, "the removed node exits")
@@ -51,7 +63,7 @@ def an_old_copy_rejoins(site):
     first, _, copied = machines = site.machines(3)
     site.init(machines, http_port=0)
     start_all(machines)
-    with collecting(first):
+    with at_work(first):
         copied.kill()
         shutil.copytree(copied.home, site.directory / "snapshot")
         start_all([copied])
@@ -68,7 +80,7 @@ def a_node_with_needed_replicas_does_not_rejoin(site):
     first, _, stopped = machines = site.machines(3)
     site.init(machines, http_port=0)
     start_all(machines)
-    with collecting(first):
+    with at_work(first):
         for count in (2, 1):
             first.run(f"replicas {count}")
             stopped.run("stop")
@@ -132,7 +144,7 @@ def a_removal_lacks_room(site, way_out):
     (full,) = [machine for machine in staying if machine.ip == emptiest.ip]
     asked = next(machine for machine in staying if machine is not full)
     removal = f"remove {leaving.host}:9003"
-    with collecting(asked):
+    with at_work(asked):
         fill(full)
         assert re.search(
             rf"not removed: .*does not fit.* {full.host}:9003 lacks \d+ MB",

@@ -33,7 +33,7 @@ def test_an_import_of_decimals_into_whole_numbers(server, tmp_path):
     server.sql(f"CREATE TIMESERIES {TANK}.level INT64 ATTRIBUTES(unit=cm)")
     file = tmp_path / "levels.csv"
     file.write_text(f"Time,{TANK}.level\n1700000000000,7.5\n")
-    followers = Followers(server.node, "root.plant")
+    followers = Followers(server.node.client_address, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         advice = server.refusal("import", file)
@@ -51,7 +51,7 @@ def test_a_restore_of_a_series_that_has_another_type_now(server, tmp_path, optio
     server.sql(f"INSERT INTO {TANK}(time, level) VALUES (1, 'full')")
     server.run("backup", tmp_path / "backup")
     server.sql(f"DELETE TIMESERIES {TANK}.level")
-    followers = Followers(server.node, "root.plant")
+    followers = Followers(server.node.client_address, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         advice = server.refusal("restore", tmp_path / "backup", *options)
@@ -72,7 +72,7 @@ def test_creating_a_database_again_keeps_its_points_and_labels(server):
         f"INSERT INTO {TANK}(time, level) VALUES (1, 7)",
     )
     series = sorted(server.sql("SHOW TIMESERIES root.plant.**"))
-    followers = Followers(server.node, "root.plant")
+    followers = Followers(server.node.client_address, "root.plant")
     assert {(0, 0)} == {row[2:] for row in server.sql(*save.code.splitlines())}
     server.sql(*create.code.splitlines())
     collector = Collector(TANK, {"level": "9"})
@@ -87,7 +87,7 @@ def test_creating_a_database_again_keeps_its_points_and_labels(server):
 def test_a_damaged_file_of_a_backup(server, tmp_path, is_only_copy):
     dest = tmp_path / "backup"
     server.sql("INSERT INTO root.old.tank(time, level) VALUES (1, 7)", "CREATE DATABASE root.plant")
-    followers = Followers(server.node, "root.plant")
+    followers = Followers(server.node.client_address, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         server.run("backup", dest)
@@ -119,7 +119,7 @@ def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
     advised = re.search("`iotdb-cluster (.*?)`", refusal.value.message)[1]
     words = [tmp_path / "archive" if word == "DIRECTORY" else word for word in advised.split()]
     server.sql(f"INSERT INTO {TANK}(time, level) VALUES (1, 7)")
-    followers = Followers(server.node, "root.plant")
+    followers = Followers(server.node.client_address, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         server.run(*words)
@@ -136,7 +136,7 @@ def test_archiving_keeps_the_old_points_when_it_is_repeated(server, tmp_path):
 def test_an_export_that_is_repeated_after_the_delete_keeps_the_only_copy(server, tmp_path):
     export = ("export", f"SELECT level FROM {TANK} WHERE time < {FIRST_TIME}", tmp_path / "old.parquet")
     server.sql(f"INSERT INTO {TANK}(time, level) VALUES ({FIRST_TIME - 1}, 7)")
-    followers = Followers(server.node, "root.plant")
+    followers = Followers(server.node.client_address, "root.plant")
     collector = Collector(TANK, {"level": "9"})
     with collector.running(server.node):
         server.run(*export, "--no-replace")

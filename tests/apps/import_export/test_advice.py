@@ -12,8 +12,11 @@ from typer.testing import CliRunner
 from iotdb_cluster.cli import import_command
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.types.precision import Precision
+from tests.apps.backup.conftest import Server
 from tests.apps.import_export.rig import PREFIX, SAMPLES, Store, imported, ms, steps
 from tests.apps.import_export.test_samples import AUTUMN, RIGHT, THREE, TWO
+from tests.nodes.rig import one_node
+from tests.project.followers import Followers, points_below
 
 A, B, C = (f"2024-03-14 10:{minute}0" for minute in range(3))
 NAMES = r"the names of its {} columns are missing above line {}\. Pass them as (--names) time,"
@@ -127,6 +130,28 @@ def test_the_advice_for_a_kind_of_file_leads_to_its_points(follow, tmp_path, kin
     (tmp_path / "some.txt").write_text(text)
     store = follow(tmp_path / "some.txt", options, refusal, own_part)
     assert (times, values) == (store.times, store.values)
+
+
+@pytest.mark.slow
+def test_a_query_and_a_pipe_get_the_points_of_each_advice_and_none_of_a_refused_file(tmp_path, monkeypatch):
+    monkeypatch.setenv("TZ", "UTC")
+    file = tmp_path / "some.txt"
+    with one_node(tmp_path / "node") as node:
+        server = Server(node.client_address)
+        server.sql("INSERT INTO root.plant.d(time, v) VALUES (1, 1)")
+        followers = Followers(node.client_address, "root.plant")
+        expected = 1
+        for number, (text, options, refusal, own_part, _, values) in enumerate(REFUSED_TEXTS.values()):
+            file.write_text(text)
+            prefix = f"root.plant.file{number}"
+            words = ["import", file, "--prefix", prefix, *shlex.split(options)]
+            said = " ".join(server.refusal(*words).replace(prefix, PREFIX).split())
+            assert [] == server.sql(f"SHOW TIMESERIES {prefix}.**")
+            server.run(*words, *shlex.split(f"{re.search(refusal, said)[1].replace(PREFIX, prefix)} {own_part}"))
+            expected += sum(map(len, values.values()))
+        with server.session() as session:
+            assert expected == len(points_below(session, "root.plant"))
+        followers.check()
 
 
 @pytest.mark.parametrize(("digits", "unit"), [("100750", "us"), ("100250001", "ns")])

@@ -14,6 +14,7 @@ from iotdb_cluster.client.session import Session
 from tests.certificates import as_settings
 from tests.nodes.rig import one_node
 from tests.process.conftest import COMMAND, wait_for
+from tests.project.followers import COUNTS, count_by_hour, hourly_counts
 
 SOURCE, TARGET = "root.plant", "root.ulm"
 EIGHT = 1_772_352_000_000
@@ -46,6 +47,14 @@ class Site(Session):
             names = [path.removeprefix(f"{self.database}.") for path in result.columns]
             cells = [((name, at), value) for at, *values in result for name, value in zip(names, values, strict=True)]
         return {point: value for point, value in cells if value is not None}
+
+    def count_by_hour(self):
+        count_by_hour(self, self.database)
+
+    def wait_for_counts(self, points):
+        """Wait until the query of `count_by_hour` has counted exactly these points."""
+        with Site(self.addresses, COUNTS) as results:
+            wait_for(lambda: hourly_counts(points) == results.content(), "the query has counted all points", 60)
 
     @contextmanager
     def collecting(self, series):

@@ -214,6 +214,7 @@ class TestOnNodes:
 
         run(edge, centre, "--once --deletes", 0)
         for name, each in (("edge", edge), ("centre", centre)):
+            each.count_by_hour()
             Command(tmp_path, f"iotdb-cluster backup backup-of-{name} --node {each.nodes}").ends_with(0)
         edge.put("press.bar", [EIGHT + 2_000])
         edge.put("pump.rpm", [EIGHT])
@@ -228,6 +229,8 @@ class TestOnNodes:
             new_edge.put("press.bar", [EIGHT + 3_000])
             run(new_edge, new_centre, "--once --deletes --adopt", 0)
             assert expected | {("press.bar", EIGHT + 3_000): 1.5} == new_centre.content()
+            for each in (new_edge, new_centre):
+                each.wait_for_counts(each.content())
 
     def test_long_strings_and_many_numbers_reach_a_centre_with_the_smallest_messages(self, edge, run, tmp_path):
         for low in range(0, 400, 100):

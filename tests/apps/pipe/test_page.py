@@ -7,7 +7,6 @@ from tests.apps.pipe.rig import EIGHT, SOURCE, TARGET, Command, Site, pipe_line,
 from tests.certificates import issued
 from tests.nodes.rig import IP
 from tests.process.conftest import wait_for
-from tests.project.followers import COUNTS, hourly_counts, points_below
 from tests.project.pages import PROJECT, blocks_in, missing_line
 from tests.project.plant import recipe
 from tests.project.tagged_examples import tagged_examples
@@ -16,14 +15,6 @@ from tests.sim.cluster.two_sites import saved_points
 pytestmark = pytest.mark.process
 
 PAGES = [PROJECT / "docs" / name for name in ("pipes.md", "standby.md")]
-
-
-def count_by_hour(side):
-    side.execute(f"CREATE CQ counts BEGIN SELECT count(**) INTO {COUNTS}.::(::) FROM {side.database} GROUP BY(1h) END")
-
-
-def wait_for_counts(side, points):
-    wait_for(lambda: hourly_counts(points) == points_below(side, COUNTS), "the query has counted all points")
 
 
 def example(tag):
@@ -48,10 +39,11 @@ def test_each_example_has_a_test():
 
 def test_a_pipe_sends_the_history_and_a_repair_sends_what_verify_finds_missing(edge, centre, typed, tmp_path):
     edge.put("press.bar", range(EIGHT - 5_000, EIGHT + 5_000, 1_000))
+    centre.count_by_hour()
     with sending(tmp_path, typed("first")):
         wait_for(lambda: edge.content() == centre.content(), "the history has arrived")
     assert [["STOPPED"]] * 2 == [[row["State"] for row in each.rows("SHOW PIPES")] for each in (edge, centre)]
-    Command(tmp_path, f"{typed('first')} --once").ends_with(0)
+    Command(tmp_path, f"{typed('first')} --once --deletes").ends_with(0)
     centre.delete("press.bar", EIGHT, EIGHT + 2_000)
     centre.put("press.bar", [7])
     said = Command(tmp_path, typed("proof")).ends_with(1)
@@ -59,8 +51,9 @@ def test_a_pipe_sends_the_history_and_a_repair_sends_what_verify_finds_missing(e
 
     expected = edge.content() | {("press.bar", 7): 1.5}
     with edge.collecting("press.bar") as collected:
-        Command(tmp_path, typed("mend")).ends_with(0)
+        Command(tmp_path, f"{typed('mend')} --deletes").ends_with(0)
     assert expected.items() <= centre.content().items() <= (expected | collected).items()
+    centre.wait_for_counts(centre.content())
 
 
 def test_overwrite_lets_the_edge_win_and_can_be_undone_with_each_type_and_label(edge, centre, typed, tmp_path):
@@ -82,16 +75,20 @@ def test_overwrite_lets_the_edge_win_and_can_be_undone_with_each_type_and_label(
         return points, centre.rows(f"SHOW TIMESERIES {TARGET}.press.*")
 
     before = state_of_centre()
+    centre.count_by_hour()
     with edge.collecting("meter.kwh"):
-        assert "--overwrite DIRECTORY" in Command(tmp_path, f"{typed('first')} --once").ends_with(1)
+        assert "--overwrite DIRECTORY" in Command(tmp_path, f"{typed('first')} --once --deletes").ends_with(1)
         assert before == state_of_centre()
-        assert "saved 12 values of the centre in replaced" in Command(tmp_path, typed("overwrite")).ends_with(0)
-    Command(tmp_path, f"{typed('first')} --once").ends_with(0)
+        said = Command(tmp_path, f"{typed('overwrite')} --deletes").ends_with(0)
+        assert "saved 12 values of the centre in replaced" in said
+    Command(tmp_path, f"{typed('first')} --once --deletes").ends_with(0)
     Command(tmp_path, typed("proof")).ends_with(0)
 
     for line, status in zip(typed("undo").splitlines(), (0, 0, 1), strict=True):
         Command(tmp_path, line).ends_with(status)
     assert before == state_of_centre()
+    # The first window of a query begins in 1970.
+    centre.wait_for_counts([(series, at) for series, at in centre.content() if at >= 0])
 
 
 @pytest.mark.long
@@ -101,8 +98,8 @@ def test_the_advice_for_a_left_out_series_keeps_the_history_of_the_centre(edge, 
     with sending(tmp_path, f"{typed('first')} --every 200ms --deletes") as sender:
         edge.wait_until_delivered()
         history = centre.content()
-        count_by_hour(centre)
-        wait_for_counts(centre, history)
+        centre.count_by_hour()
+        centre.wait_for_counts(history)
         edge.execute(f"DELETE TIMESERIES {SOURCE}.press.bar")
         with edge.collecting("press.bar") as collected:
             sender.wait_for("pipe_series_left_out")
@@ -113,7 +110,7 @@ def test_the_advice_for_a_left_out_series_keeps_the_history_of_the_centre(edge, 
         edge.wait_until_delivered()
     with Site(centre.addresses, "root.archive") as archive:
         assert (history, collected) == (archive.content(), centre.content())
-    wait_for_counts(centre, history | collected)
+    centre.wait_for_counts(history | collected)
 
 
 @pytest.mark.long
@@ -124,14 +121,14 @@ def test_a_backup_before_drop_pipe_has_the_unsent_points_that_then_expire(centre
         Command(tmp_path, pipe_line(edge.nodes, centre.nodes, "--once --deletes")).ends_with(0)
         edge.put("press.bar", [2, 3])
         history = edge.content()
-        count_by_hour(edge)
+        edge.count_by_hour()
         edge.execute(f"SET TTL TO {SOURCE}.press 3600000")
         with edge.collecting("meter.kwh") as collected:
             wait_for(lambda: ("press.bar", 1) not in edge.content(), "the sent point expires")
             Command(tmp_path, f"iotdb-cluster backup saved --node {edge.nodes}").ends_with(0)
             edge.execute(drop_advice("ulm").partition("and run ")[2])
         wait_for(lambda: collected == edge.content(), "the unsent points expire")
-        wait_for_counts(edge, history | collected)
+        edge.wait_for_counts(history | collected)
         assert [("press.bar", 1)] == list(centre.content())
     with site(tmp_path / "restored", SOURCE) as restored:
         Command(tmp_path, f"iotdb-cluster restore saved --without-ttl --node {restored.nodes}").ends_with(0)
@@ -169,8 +166,12 @@ def test_a_standby_takes_over_and_hands_back_and_no_point_is_lost(tmp_path):
 
         main.put("press.bar", range(0, 10_000, 1_000))
         main.put("old.bar", [0])
+        for each in (main, standby):
+            each.count_by_hour()
         with sending(tmp_path, *lines("standby")):
             main.wait_until_delivered()
+        for each in (main, standby):
+            each.wait_for_counts(main.content())
         main.put("press.bar", [10_000, 11_000])
         main.execute(f"DELETE TIMESERIES {SOURCE}.old.bar")
         assert "the centres of these pipes keep the series: standby" in main.warning
@@ -199,5 +200,6 @@ def test_a_standby_takes_over_and_hands_back_and_no_point_is_lost(tmp_path):
             main.wait_until_delivered()
         assert main.content() == standby.content()
         for each in (main, standby):
+            each.wait_for_counts(main.content() | {("old.bar", 0): 1.5})
             (job,) = each.rows("SHOW JOBS")
             assert ("standby", True) == (job["Name"], "points=0" in job["Counts"].split(", "))
