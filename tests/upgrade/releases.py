@@ -18,7 +18,16 @@ from tests.process.conftest import wait_for
 
 PROJECT = Path(__file__).resolve().parents[2]
 
-COMMITS = {1: "5556627", 2: "e449702", 3: "355eac4", 4: "174be9b5", 5: "036e7504", 6: "7891751a", 7: "fe75ddab"}
+COMMITS = {
+    1: "5556627",
+    2: "e449702",
+    3: "355eac4",
+    4: "174be9b5",
+    5: "036e7504",
+    6: "7891751a",
+    7: "fe75ddab",
+    8: "43754b0d",
+}
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
 The fixtures of format 5 were written by 77369cbc, and those of format 6 by 6944b23d, shortly before these releases.
