@@ -75,7 +75,7 @@ def _has_value(name: str, column: pa.ChunkedArray) -> bool:
         return False
     if pa.types.is_int64(column.type) and not name.startswith(f"{ROOT}."):
         return bool(column.drop_null().to_numpy().any())
-    return column.null_count < len(column)
+    return bool(column.null_count < len(column))
 
 
 def _may_have_rows(path: Path) -> bool:
