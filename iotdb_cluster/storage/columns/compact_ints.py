@@ -24,7 +24,7 @@ class CompactInts:
         differences = (numbers - least).view(np.uint64)
         return cls(int(least), differences.astype(np.min_scalar_type(int(differences.max()))))
 
-    def __getitem__(self, positions: slice | NDArray[np.integer[Any]]) -> Times:
+    def __getitem__(self, positions: slice | NDArray[np.integer[Any]] | NDArray[np.bool_]) -> Times:
         """The numbers at some positions."""
         found: Times = np.add(self.differences[positions], self.least, dtype=TIME)
         return found

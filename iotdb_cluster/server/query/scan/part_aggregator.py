@@ -14,6 +14,7 @@ from iotdb_cluster.server.query.scan.hourly import hour_runs, hours_fit, hours_f
 from iotdb_cluster.storage.columns.blocks import ColumnKey
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs, RunStatistics, joined_runs
+from iotdb_cluster.storage.timeseries.parquet.reader import VALUE_BYTES
 from iotdb_cluster.storage.timeseries.read.chunks import (
     BEGIN,
     DEVICE,
@@ -25,7 +26,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
     Chunk,
     FileSource,
 )
-from iotdb_cluster.storage.timeseries.read.database_reader import VALUE_BYTES, DatabaseReader
+from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.row_filter import RowFilter
 from iotdb_cluster.storage.timeseries.read.visible_cells import ROW, RowRule, existing_rows
 from iotdb_cluster.types.schema import DataType
@@ -230,7 +231,11 @@ class _RowRuns:
         self._ends = ends
         self._rows = rows
         self._counts = ends - begins
-        self._runs = Runs(begins, ends)
+        # Only these rows are taken from a column, because it may compute its values for each use.
+        low = int(begins.min())
+        span = slice(low, int(ends.max()))
+        self._taken = span if rows is None else rows[span]
+        self._runs = Runs(begins - low, ends - low)
 
     def only(self, kept: Positions) -> "_RowRuns | None":
         """The runs with only the rows at some ascending positions. None if no run is left."""
@@ -247,7 +252,7 @@ class _RowRuns:
             if with_values is None:
                 return _NO_RUNS
             return with_values.of_column(column.with_valid(None), names, with_times=with_times)
-        partials = self._runs.partials(column if self._rows is None or not names else column.where(self._rows), names)
+        partials = self._runs.partials(column.where(self._taken) if names else column, names)
         first, last = self._times if with_times else (_NOTHING, _NOTHING)
         return _Runs(self._windows, RunStatistics(self._part_of, self._counts, first, last, partials))
 

@@ -17,10 +17,12 @@ from zlib_ng.zlib_ng import crc32
 from iotdb_cluster.errors import Corruption, FileDamaged, MalformedInput, UnknownVersion
 from iotdb_cluster.storage.columns.arrow_arrays import cells_from_arrow, column_from_arrow, field_from_arrow
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
+from iotdb_cluster.storage.columns.compact_ints import CompactInts
 from iotdb_cluster.storage.columns.frames import Column, Mask
 from iotdb_cluster.storage.columns.runs import Positions, RunStatistics
 from iotdb_cluster.storage.columns.sparse import SparseColumns
 from iotdb_cluster.storage.columns.values import NATIVE, NUMBERS, Times
+from iotdb_cluster.storage.timeseries.parquet.compact_columns import CompactColumn, compact_decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import DECIMAL_TYPES, unscale, with_plain
 from iotdb_cluster.storage.timeseries.parquet.format import (
     FIXED_COLUMNS,
@@ -112,6 +114,17 @@ COLUMNS_TOGETHER = 16
 VALUES_TOGETHER = 16_384
 """Columns of few rows are decoded together, because each call costs as much as decoding some thousand values."""
 
+SHARED_ROWS = 16_384
+SHARED_PARTS = 8
+"""Most readers of a row group with so many rows and devices want few of its rows, but must decode all of them.
+
+So the cache keeps its times and decimals compact. It then holds more of them, and readers widen the rows they choose.
+"""
+
+VALUE_BYTES = 8
+_COMPACT_VALUE_BYTES = 4
+"""The range of a sensor mostly needs 2 bytes, and that of the times 4."""
+
 
 class ReadCache:
     """Decoded columns of row groups, and what was computed of them. The least recently used ones are dropped first.
@@ -184,6 +197,12 @@ class FileReader:
     def has_statistics(self, rows: "int | Positions") -> "bool | Mask":
         """True for parts with these numbers of rows if they have statistics."""
         return rows >= (self.index.statistics_rows or self.file.rows + 1)
+
+    def column_bytes(self, row_group: int) -> int:
+        """About how much of the cache one column of a row group takes."""
+        is_scaled = self.index.form is FileForm.SCALED and NOT_SCALED not in self.index.digits[row_group]
+        value_bytes = _COMPACT_VALUE_BYTES if is_scaled and self._is_shared(row_group) else VALUE_BYTES
+        return value_bytes * self.index.row_groups[row_group]
 
     def statistics(self, parts: Positions, measurement: str, names: Sequence[str]) -> RunStatistics:
         """The statistics of a measurement in the parts at some positions, with the named partial aggregates."""
@@ -290,7 +309,7 @@ class FileReader:
         """Decode the columns at ascending positions."""
         with self._noticing_damage():
             if self.index.form is FileForm.SCALED:
-                found = self._unscaled(row_group, positions)
+                found = self._unscaled(row_group, positions, is_compact=keep and self._is_shared(row_group))
             else:
                 arrays = zip(positions, self._read(row_group, positions).columns, strict=True)
                 found = {at: column_from_arrow(array, self._type_at(at)) for at, array in arrays}
@@ -299,29 +318,38 @@ class FileReader:
                 self._access.cache.put((self._path, row_group, at), column, column.size_bytes)
         return found
 
-    def _unscaled(self, row_group: int, positions: list[int]) -> dict[int, Column]:
+    def _unscaled(self, row_group: int, positions: list[int], *, is_compact: bool) -> dict[int, Column]:
         """Decode columns of a scaled file. The field `plain` is read only if `scaled` lacks some rows."""
         leaves, digits = self.index.leaves, NOT_SCALED * len(FIXED_COLUMNS) + self.index.digits[row_group]
         decimals = {at: data_type for at in positions if (data_type := self._type_at(at)) in DECIMAL_TYPES}
         # `plain` is the last field of its column.
         first_read = [leaves[at + 1] - 1 if digits[at] == NOT_SCALED else leaves[at] for at in positions]
         found: dict[int, Column] = {}
-        incomplete: list[int] = []
+        scaled: dict[int, Column] = {}
         for at, array in zip(positions, self._read(row_group, first_read).columns, strict=True):
-            if at not in decimals:
+            if at == _TIMES and is_compact:
+                found[at] = CompactColumn(CompactInts.of(column_from_arrow(array, None).values))
+            elif at not in decimals:
                 found[at] = column_from_arrow(array, self._type_at(at))
             elif digits[at] == NOT_SCALED:
                 found[at] = field_from_arrow(array, decimals[at])
             else:
-                scaled = field_from_arrow(array, DataType.INT64)
-                found[at] = Column(unscale(scaled.values, int(digits[at]), NATIVE[decimals[at]]), scaled.valid)
-                if scaled.valid is not None:
-                    incomplete.append(at)
-        if incomplete:
-            table = self._read(row_group, [leaves[at + 1] - 1 for at in incomplete])
-            for at, array in zip(incomplete, table.columns, strict=True):
-                found[at] = with_plain(found[at], field_from_arrow(array, decimals[at]))
+                scaled[at] = field_from_arrow(array, DataType.INT64)
+        plain: dict[int, Column] = {}
+        if incomplete := [at for at, column in scaled.items() if column.valid is not None]:
+            arrays = self._read(row_group, [leaves[at + 1] - 1 for at in incomplete]).columns
+            plain = {at: field_from_arrow(array, decimals[at]) for at, array in zip(incomplete, arrays, strict=True)}
+        for at, column in scaled.items():
+            dtype = NATIVE[decimals[at]]
+            if is_compact:
+                found[at] = compact_decimals(column, plain.get(at), int(digits[at]), dtype)
+            else:
+                unscaled = Column(unscale(column.values, int(digits[at]), dtype), column.valid)
+                found[at] = with_plain(unscaled, plain[at]) if at in plain else unscaled
         return found
+
+    def _is_shared(self, row_group: int) -> bool:
+        return self.index.row_groups[row_group] >= SHARED_ROWS and self.index.extent_of(row_group)[0] >= SHARED_PARTS
 
     def _type_at(self, position: int) -> DataType | None:
         """The type of the column at a position. None for the times."""

@@ -42,8 +42,6 @@ from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
 from iotdb_cluster.types.paths import WILDCARD
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
-VALUE_BYTES = 8
-
 
 class DatabaseReader:
     """Some devices of one database as they were when the reader was opened.
@@ -344,8 +342,12 @@ class DatabaseReader:
 
     def fits_cache(self, parts: Positions, columns: int) -> bool:
         """True if the next query may find everything in the cache that must be decoded for these parts."""
-        rows = sum(chunk.source.rows(chunk.number) for chunk in self.chunks(parts))
-        return VALUE_BYTES * rows * (columns + 1) <= self.cache.limit_bytes
+        column_bytes = sum(
+            chunk.source.reader.column_bytes(chunk.number)
+            for chunk in self.chunks(parts)
+            if isinstance(chunk.source, FileSource)
+        )
+        return column_bytes * (columns + 1) <= self.cache.limit_bytes
 
 
 def _are_in_order(sources: Sequence[Source]) -> bool:
