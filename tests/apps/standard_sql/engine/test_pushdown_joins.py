@@ -5,6 +5,7 @@ import pytest
 
 from iotdb_cluster.apps.standard_sql.engine import parse
 from iotdb_cluster.apps.standard_sql.engine.pushdown import partners
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from tests.apps.standard_sql.engine.plant import HOUR, LATE, START, TWO, check, check_answer
 from tests.apps.standard_sql.engine.rig import at, read
 
@@ -251,3 +252,15 @@ def test_dates_and_clocks_meet_a_subquery_in_the_zone_of_the_session(plant, cond
     sql = f"SELECT time FROM pump WHERE id = 'a' AND {condition}"
     assert [(at(time),) for time in times] == plant.rows(sql)
     check_answer(plant, sql)
+
+
+def test_the_columns_of_a_subquery_are_not_listed_again_for_each_name(plant, monkeypatch):
+    listed, outputs = [], Bindings.outputs
+    monkeypatch.setattr(Bindings, "outputs", lambda *arguments: listed.append(1) or outputs(*arguments))
+    counts = []
+    for width in (2, 20):
+        listed.clear()
+        items = ", ".join(f"flow + {number}" for number in range(width))
+        check(plant, f"SELECT {items} FROM (SELECT * FROM pump) p", "pump")
+        counts.append(len(listed))
+    assert counts[0] == counts[1]

@@ -6,8 +6,9 @@ answers only if it is certain, and it follows the tree while rules change it.
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from itertools import count
-from typing import NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import pyarrow as pa
 from sqlglot import exp
@@ -23,6 +24,9 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
 )
 from iotdb_cluster.apps.standard_sql.engine.relations import cte_of
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
+
+Node = TypeVar("Node", bound=exp.Expr)
+Answer = TypeVar("Answer")
 
 _OUTPUTS_MAX_COUNT = 20_000
 """Each WITH query that joins the one before it with itself doubles the columns."""
@@ -49,6 +53,27 @@ class Bindings:
     def __init__(self, find: Callable[[exp.Table], Table | pa.Table]) -> None:
         self._find = find
         self._numbers = count(1)
+        self._answers: dict[tuple[object, int], tuple[exp.Expr, Any]] | None = None
+        """By the question and the `id` of its node. The node is kept, too, so that no other one gets its `id`."""
+
+    @contextmanager
+    def remembering(self) -> Iterator[None]:
+        """Meanwhile, each answer is found only once, so the tree must not change. Large queries repeat questions."""
+        before = self._answers
+        self._answers = {}
+        try:
+            yield
+        finally:
+            self._answers = before
+
+    def _answer(self, question: Callable[[Node], Answer], node: Node) -> Answer:
+        if self._answers is None:
+            return question(node)
+        key = question, id(node)
+        if key not in self._answers:
+            self._answers[key] = node, question(node)
+        answer: Answer = self._answers[key][1]
+        return answer
 
     def new_name(self, stem: str) -> str:
         """A name that no other part of the statement has. It is the same in each run of the statement."""
@@ -70,6 +95,9 @@ class Bindings:
 
     def relation_of(self, column: exp.Column) -> exp.Expr | None:
         """None for the name of a selected column or of a whole row, and for any name that is in doubt."""
+        return self._answer(self._relation_of, column)
+
+    def _relation_of(self, column: exp.Column) -> exp.Expr | None:
         if column.is_star or column.find_ancestor(exp.Lambda, exp.Comprehension) is not None:
             return None
         name = column.name.lower()
@@ -106,8 +134,12 @@ class Bindings:
         """None if the columns of the relation are unknown."""
         if (table := self.table_of(relation)) is not None:
             return table.column_named(name) is not None
+        names = self._answer(self._names_in_lower_case, relation)
+        return None if names is None else name.lower() in names
+
+    def _names_in_lower_case(self, relation: exp.Expr) -> set[str] | None:
         outputs = self.outputs(relation)
-        return None if outputs is None else any(output.name.lower() == name.lower() for output in outputs)
+        return None if outputs is None else {output.name.lower() for output in outputs}
 
     def output(self, relation: exp.Expr, name: str) -> Output | None:
         """The only column of a relation with this name."""

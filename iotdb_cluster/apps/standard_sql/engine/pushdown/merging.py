@@ -73,8 +73,9 @@ class _Merge:
         if outputs is None or len({output.name.lower() for output in outputs}) < len(outputs):
             return
         by_name = {output.name.lower(): output for output in outputs}
-        inner_uses = self._inner_uses()
-        outer_uses = self._outer_uses()
+        with self._bindings.remembering():
+            inner_uses = self._inner_uses()
+            outer_uses = self._outer_uses()
         if inner_uses is None or outer_uses is None or not self._can_substitute(by_name, outer_uses):
             return
 

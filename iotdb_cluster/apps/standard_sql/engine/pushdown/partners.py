@@ -48,8 +48,9 @@ def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, ru
     tried: list[exp.Expr] = []
     while len(tried) < _RUNS_MAX_COUNT:
         required = _Required(bindings)
-        promising = _promising(tree, required, bindings, statement)
-        untried = [each for each in promising if not any(each is old for old in tried)]
+        with bindings.remembering():
+            promising = _promising(tree, required, bindings, statement)
+            untried = [each for each in promising if not any(each is old for old in tried)]
         if not untried:
             return
         partner = min(untried, key=lambda relation: _likely_size(relation, required, bindings))
