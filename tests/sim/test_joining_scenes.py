@@ -13,9 +13,9 @@ pytestmark = pytest.mark.slow
 
 
 def test_each_row_of_a_crowd_is_written_once_or_refused_by_itself():
-    with patch.object(joining, "merged_blocks", wraps=joining.merged_blocks) as merge:
+    with patch.object(joining, "merged", wraps=joining.merged) as merge:
         assert None is fault_of_crowds(0)
-    assert merge.call_count >= 5
+    assert sum(len(call.args[0]) > 1 for call in merge.call_args_list) >= 5
 
 
 def test_a_planted_mistake_in_joining_is_found():
