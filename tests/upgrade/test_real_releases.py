@@ -84,6 +84,7 @@ def assert_nothing_is_lost(machine, writers):
         (4, "0.3.2", None),
         (5, "0.4.0", None),
         (6, "0.5.0", None),
+        (7, "0.6.0", None),
     ],
 )
 def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
