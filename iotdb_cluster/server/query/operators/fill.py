@@ -172,8 +172,12 @@ def _fill_linear(column: Column, times: Times, before: Points | None, after: Poi
     following = np.cumsum(column.valid) + (before is not None)
     gaps = np.flatnonzero(~column.valid & (following > 0) & (following < len(at)))
     high = following[gaps]
-    first, last = values[high - 1], values[high]
-    length, part = distances(at[high - 1], at[high]), distances(at[high - 1], times[gaps])
+    # The line begins at its earlier point, so that the order of the rows changes neither rounding nor infinities.
+    is_descending = at[high] < at[high - 1]
+    earlier = np.where(is_descending, high, high - 1)
+    later = np.where(is_descending, high - 1, high)
+    first, last = values[earlier], values[later]
+    length, part = distances(at[earlier], at[later]), distances(at[earlier], times[gaps])
     filled, valid = column.values.copy(), column.valid.copy()
     if values.dtype == np.int64 and np.abs(values.astype(np.float64)).max() >= EXACT_IN_DOUBLE:
         length, first, last = length.astype(object), first.astype(object), last.astype(object)
