@@ -217,7 +217,7 @@ def play_wrong_clocks(seed):
         scene.set_error(0)
         living = {time for time in scene.written["d"] if time >= scene.now - DAYS * DAY_MS}
         assert living <= scene.points("root.raw.d").keys(), "points have expired early"
-        assert max(scene.points("root.filled.d")) < scene.now, "a result lies in the future"
+        assert all(time < scene.now for time in scene.points("root.filled.d")), "a result lies in the future"
         scene.switch_off(random.choice([0, 16]))
     scene.run_hours(48)
     scene.come_to_rest()
