@@ -43,7 +43,9 @@ def follow_the_page(session, collector, send):
                 collector.switch(NEW, values)
         for statement in statements * (2 if "You can repeat this block" in prose else 1):
             rows = list(session.execute(statement) or ())
-            if statement.startswith("EXPLAIN CHANGES"):
+            if statement.startswith("EXPLAIN CHANGES") and "FROM root.hourly" in statement:
+                wait_for(partial(is_saved_again, session, statement), "the query stores no result meanwhile")
+            elif statement.startswith("EXPLAIN CHANGES"):
                 assert {(0, 0)} == {row[2:] for row in rows}, statement
             collector.wait_for_a_row()
         if "DELETE FROM" in statements[0] or "* 10" in statements[0]:
@@ -52,6 +54,14 @@ def follow_the_page(session, collector, send):
             # Somebody who begins again must not overwrite the saved copy.
             with pytest.raises(RequestError, match="already"):
                 session.execute(statements[0])
+
+
+def is_saved_again(session, comparison):
+    """The page says to repeat a copy of results until its comparison agrees."""
+    if {(0, 0)} == {row[2:] for row in session.execute(comparison)}:
+        return True
+    list(session.execute(comparison.removeprefix("EXPLAIN CHANGES ")))
+    return False
 
 
 def last_values(points):
