@@ -114,10 +114,13 @@ def test_a_user_runs_one_costly_query_at_a_time_and_cheap_ones_beside_it(node, r
 
 
 def test_our_client_tells_how_long_it_waits(node, all_heavy):
-    with ThreadPoolExecutor(1) as pool, session_at(node, timeout_ms=30_000) as session, occupied(node):
-        pool.submit(session.query, SELECT)
-        (permit,) = wait_for(lambda: list(node.admission.client_permits._waiting), "the query waits")
-        assert permit.ends_at_s <= time.monotonic() + 30
+    with ThreadPoolExecutor(1) as pool, session_at(node, timeout_ms=30_000) as session:
+        with occupied(node):
+            query = pool.submit(lambda: list(session.query(SELECT)))
+            (permit,) = wait_for(lambda: list(node.admission.client_permits._waiting), "the query waits")
+            assert permit.ends_at_s <= time.monotonic() + 30
+        # A session belongs to one thread at a time, so the query must end before the session is closed.
+        query.result()
 
 
 @pytest.mark.parametrize("limit", ["LONG_S", "LONG_CPU_S"])
