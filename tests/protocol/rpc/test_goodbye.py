@@ -6,6 +6,7 @@ import pytest
 
 from iotdb_cluster.errors import RemoteError, StatusCode
 from iotdb_cluster.pending import Pending
+from tests.nodes.rig import wait_for
 from tests.protocol.rpc.rig import ECHO, RawCaller, echo_call, framed, serving
 
 
@@ -22,7 +23,9 @@ def test_the_call_behind_a_last_answer_is_refused_as_not_begun() -> None:
         assert asked.wait(10)
         closing = threading.Thread(target=server.close, args=(10,))
         closing.start()
-        assert idle.receive() is None  # by now the server is closing
+        assert idle.receive() is None
+        # The server ends its connections one after the other, and may have begun with the idle one.
+        wait_for(lambda: all(each.closing for each in list(server._connections)), "the busy one is closing, too")
         busy.send(framed(echo_call(2, seqid=8)))
         pending.resolve(5)
         assert 5 == busy.answer()
