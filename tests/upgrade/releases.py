@@ -31,7 +31,7 @@ COMMITS = {
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
 The fixtures of format 5 were written by 77369cbc, and those of format 6 by 6944b23d, shortly before these releases.
-Those of format 7 were written by 20ea58a2.
+Those of format 7 were written by 20ea58a2. Format 8 is not released: its commit is the one that wrote its fixtures.
 """
 
 RELEASE_0_3_0 = "1738ebf3"
