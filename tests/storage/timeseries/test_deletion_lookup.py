@@ -74,6 +74,16 @@ def test_many_overlapping_deletions_hide_only_the_points_before_them(bench_over,
     assert points == {(device, time, name): int(value) for device, time, cells in rows for name, value in cells.items()}
 
 
+@pytest.mark.parametrize("wide_path", ["root.sg.*.s", "root.sg.*.s{}"])
+def test_deletions_of_all_devices_are_not_listed_again_for_each_device_with_its_own(wide_path):
+    devices = tuple(sorted(f"root.sg.d{number}" for number in range(100)))
+    paths = [f"{device}.s" for device in devices] + [wide_path.format(number) for number in range(50)]
+    deletions = [Deletion(number, path, number, number) for number, path in enumerate(paths, 1)]
+    lookup = deletion_lookup.DeletionLookup(devices, deletions)
+    numbers = sum(table.size for table in vars(lookup).values() if isinstance(table, np.ndarray))
+    assert len(deletions) <= numbers <= 5 * (len(devices) + len(deletions))
+
+
 def test_cached_sums_follow_each_change_of_the_visible_points(bench_over, monkeypatch):
     bench = bench_over()
     bench.device("root.sg.d", s=I, t=I)

@@ -1,7 +1,7 @@
 """Finds the deletions that meet the parts of a source, without a loop over deletions or parts.
 
-Devices that the same deletions match form a *class*. Each class lists its deletions once, so the table stays small
-whether a deletion names one device or all.
+Deletions with the same devices share a *device set*. One table lists the sets of each device, and another one the
+deletions of each set. So the size is a sum, not a product: few patterns match a device, however often they are deleted.
 """
 
 from collections.abc import Iterator, Sequence
@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.columns.frames import Mask, ranges
+from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion
@@ -42,24 +42,22 @@ class DeletionLookup:
 
     def __init__(self, devices: tuple[str, ...], deletions: Sequence[Deletion]) -> None:
         places = {WILDCARD: ALL_MEASUREMENTS}
-        division = _Division(len(devices))
-        rows: list[tuple[int, int, int, int]] = []
-        counts: list[int] = []
+        numbers_of_sets: dict[bytes, int] = {}
+        """By the positions of their devices."""
+        rows: list[tuple[int, int, int, int, int]] = []
         for target, alike in _by_target(deletions).items():
             for is_affected, measurement in affected_devices(devices, target):
                 place = places.setdefault(measurement, len(places))
-                division.add(is_affected)
-                rows += [(each.number, each.since, each.until, place) for each in alike]
-                counts.append(len(alike))
+                device_set = numbers_of_sets.setdefault(is_affected.nonzero()[0].tobytes(), len(numbers_of_sets))
+                rows += [(device_set, each.number, each.since, each.until, place) for each in alike]
         self.measurements = tuple(places)
-        self._last_number = max([row[0] for row in rows], default=None)
-        self._class_of, classes, targets = division.classes()
-        self._class_count = int(self._class_of.max(initial=0)) + 1
-        sizes = np.array(counts, np.int64)
-        self._classes = classes.repeat(sizes[targets])
-        """With the four arrays below, it has an entry for each class and each of its deletions, sorted by class."""
-        table = np.array(rows, np.int64).reshape(-1, 4)[ranges((sizes.cumsum() - sizes)[targets], sizes[targets])]
-        self._numbers, self._since, self._until, self._measurements = table.T.copy()
+        self._last_number = max([row[1] for row in rows], default=None)
+        table = np.array(sorted(rows), np.int64).reshape(-1, 5)
+        self._sets, self._numbers, self._since, self._until, self._measurements = table.T.copy()
+        """They have an entry for each set and each of its deletions, sorted by set."""
+        self._set_count = len(numbers_of_sets)
+        members = [np.frombuffer(positions, np.intp) for positions in numbers_of_sets]
+        self._sets_of_devices, self._device_bounds = _sets_by_device(members, len(devices))
 
     def hits(self, source: Source, parts: Positions) -> Iterator[Hits]:
         """The deletions that meet some parts of a source between their `FIRST` and `LAST`, usually in one batch."""
@@ -69,17 +67,23 @@ class DeletionLookup:
         (entries,) = (is_in_span & (self._numbers > source.clean)).nonzero()
         if not len(entries):
             return
-        of_class = np.bincount(self._classes[entries], minlength=self._class_count)
-        classes = self._class_of[parts[:, DEVICE]]
-        begins, counts = (of_class.cumsum() - of_class)[classes], of_class[classes]
-        step = max(1, PAIRS_AT_ONCE // int(of_class.max()))
-        for low, high in pairwise([*range(0, len(parts), step), len(parts)]):
-            places = np.arange(low, high).repeat(counts[low:high])
+        of_set = np.bincount(self._sets[entries], minlength=self._set_count)
+        part_of, sets = self._sets_of(parts[:, DEVICE])
+        begins, counts = (of_set.cumsum() - of_set)[sets], of_set[sets]
+        step = max(1, PAIRS_AT_ONCE // int(of_set.max()))
+        for low, high in pairwise([*range(0, len(sets), step), len(sets)]):
+            places = part_of[low:high].repeat(counts[low:high])
             own = entries[ranges(begins[low:high], counts[low:high])]
             is_met = (self._since[own] <= parts[places, LAST]) & (self._until[own] >= parts[places, FIRST])
             if is_met.any():
                 own = own[is_met]
                 yield Hits(places[is_met], self._since[own], self._until[own], self._measurements[own])
+
+    def _sets_of(self, devices: Positions) -> tuple[Positions, Positions]:
+        """For each pair of a device and one of its sets: the position in `devices`, and the number of the set."""
+        begins = self._device_bounds[devices]
+        counts = self._device_bounds[devices + 1] - begins
+        return np.arange(len(devices)).repeat(counts), self._sets_of_devices[ranges(begins, counts)]
 
 
 def deletion_lookup(devices: tuple[str, ...], deletions: tuple[Deletion, ...]) -> DeletionLookup:
@@ -94,41 +98,12 @@ def _by_target(deletions: Sequence[Deletion]) -> dict[Target, list[Deletion]]:
     return groups
 
 
-class _Division:
-    """Divides devices into classes, one mask after the other.
-
-    The devices of a mask move from their old classes to new ones, each of which remembers the old one and the mask.
-    So no table has a cell for each device and mask, of which there may be tens of thousands each.
-    """
-
-    def __init__(self, device_count: int) -> None:
-        self._class_of = np.zeros(device_count, np.int64)
-        self._count = 1
-        """Class 0 has the devices of no mask."""
-        self._parents = [np.zeros(1, np.int64)]
-        """The old class of each class: first for class 0, then for those of each mask."""
-
-    def add(self, mask: Mask) -> None:
-        (places,) = mask.nonzero()
-        parents, own = np.unique(self._class_of[places], return_inverse=True)
-        self._class_of[places] = self._count + own
-        self._count += len(parents)
-        self._parents.append(parents)
-
-    def classes(self) -> tuple[Positions, Positions, Positions]:
-        """The final class of each device. Then for each pair of a class and one of its masks: both numbers, sorted."""
-        parent_of = np.concatenate(self._parents)
-        mask_of = np.arange(-1, len(self._parents) - 1).repeat(list(map(len, self._parents)))
-        ancestors, class_of = np.unique(self._class_of, return_inverse=True)
-        classes = np.arange(len(ancestors))
-        pairs = [np.empty((2, 0), np.int64)]
-        while (has_mask := ancestors > 0).any():
-            classes, ancestors = classes[has_mask], ancestors[has_mask]
-            pairs.append(np.array([classes, mask_of[ancestors]]))
-            ancestors = parent_of[ancestors]
-        classes, masks = np.concatenate(pairs, axis=1)
-        order = np.lexsort((masks, classes))
-        return class_of, classes[order], masks[order]
+def _sets_by_device(members: Sequence[Positions], device_count: int) -> tuple[Positions, Positions]:
+    """Invert the devices of each set. The sets of device i lie from `bounds[i]` up to `bounds[i + 1]`."""
+    devices = np.concatenate([np.empty(0, np.intp), *members])
+    sets = np.arange(len(members)).repeat(np.array(list(map(len, members)), np.intp))
+    bounds = np.append(0, np.bincount(devices, minlength=device_count).cumsum())
+    return sets[np.argsort(devices, kind="stable")], bounds
 
 
 _cached_lookup = lru_cache(16)(DeletionLookup)
