@@ -7,10 +7,9 @@ memory. A block that only its leader can read would stop every replica, so each 
 """
 
 import json
-import random
 import sys
-from collections import Counter
 from contextlib import suppress
+from functools import partial
 
 import numpy as np
 
@@ -26,6 +25,7 @@ from iotdb_cluster.types.plans import BlockPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory
+from tests.fuzz.outcomes import count_outcomes
 from tests.storage.timeseries.timeseries_model import block, sparse_block
 
 MEMORY_MB = 500
@@ -61,27 +61,20 @@ def write(state, data):
     assert len(joined([rows for rows, _ in state.databases["root.g"].active.parts()])) <= len(ROWS) + plan.block.rows
 
 
+def mutated_case(chance):
+    state = StoreState()
+    state.apply(SetStorageGroupPlan("root.g"))
+    data = encode_plan(chance.choices(ORIGINALS, (1, 3))[0])
+    if chance.random() < 0.5:
+        write(state, data)
+    for _ in range(chance.choice([1, 1, 3])):
+        data = mutated_bytes(data, chance)
+    return partial(write, state, data)
+
+
 def run(count, seed):
     """Count the outcomes of so many mutations."""
-    outcomes = Counter()
-    for number in range(count):
-        chance = random.Random(f"{seed} {number}")
-        state = StoreState()
-        state.apply(SetStorageGroupPlan("root.g"))
-        data = encode_plan(chance.choices(ORIGINALS, (1, 3))[0])
-        if chance.random() < 0.5:
-            write(state, data)
-        for _ in range(chance.choice([1, 1, 3])):
-            data = mutated_bytes(data, chance)
-        try:
-            write(state, data)
-            outcomes["read"] += 1
-        except RequestError:
-            outcomes["refused"] += 1
-        except BaseException as error:
-            error.add_note(f"case {number} of seed {seed}")
-            raise
-    return outcomes
+    return count_outcomes(mutated_case, count, seed)
 
 
 if __name__ == "__main__":

@@ -10,15 +10,14 @@ import gzip
 import io
 import json
 import lzma
-import random
 import re
 import sys
 import tempfile
 import zipfile
-from collections import Counter
 from dataclasses import asdict
 from datetime import date, time
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 
 import pyarrow as pa
@@ -33,6 +32,7 @@ from tests.apps.import_export.containers import changed, zipped
 from tests.apps.import_export.rig import PREFIX, SAMPLES, Store
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory
+from tests.fuzz.outcomes import count_outcomes
 
 ODD_WORDS = (
     b"""0 -1 99999 99999999999999 9223372036854775808 1e999 nan 0000 13 60 " "" [ { < & , ; \\ \xff \x00""".split()
@@ -112,21 +112,15 @@ def read(path, *, skip_bad):
 
 def run(count, seed):
     """Count the outcomes of so many mutations."""
-    outcomes, files = Counter(), originals()
+    files = originals()
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory, "upload")
-        for number in range(count):
-            chance = random.Random(f"{seed} {number}")
+
+        def mutated_case(chance):
             path.write_bytes(mutated_file(files, chance))
-            try:
-                read(path, skip_bad=chance.random() < 0.5)
-                outcomes["read"] += 1
-            except ClusterError:
-                outcomes["refused"] += 1
-            except BaseException as error:
-                error.add_note(f"file {number} of seed {seed}")
-                raise
-    return outcomes
+            return partial(read, path, skip_bad=chance.random() < 0.5)
+
+        return count_outcomes(mutated_case, count, seed, ClusterError)
 
 
 if __name__ == "__main__":

@@ -7,9 +7,7 @@ break a checksum or a compression first. So these are undone, and are made again
 """
 
 import json
-import random
 import sys
-from collections import Counter
 from contextlib import ExitStack
 from functools import partial
 from unittest.mock import patch
@@ -19,7 +17,6 @@ from zlib_ng.zlib_ng import crc32
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeView
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import read_pipe_step
 from iotdb_cluster.cluster.metagroup.derived.pipes import Pipes
-from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads import packed_rows
 from iotdb_cluster.protocol.payloads import pipes as codec
 from iotdb_cluster.protocol.payloads.reader import read_all
@@ -27,6 +24,7 @@ from iotdb_cluster.storage.columns.blocks import block_of
 from tests.apps.pipe import samples
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory
+from tests.fuzz.outcomes import count_outcomes
 
 MEMORY_MB = 500
 
@@ -81,21 +79,14 @@ def mutated_encoding(encode, chance):
     return mutated(data) if data == encode() else data
 
 
+def mutated_case(chance):
+    encode, read = chance.choice([*CASES, *CASES[:1] * 5])
+    return partial(read, mutated_encoding(encode, chance))
+
+
 def run(count, seed):
     """Count the outcomes of so many mutations."""
-    outcomes = Counter()
-    for number in range(count):
-        chance = random.Random(f"{seed} {number}")
-        encode, read = chance.choice([*CASES, *CASES[:1] * 5])
-        try:
-            read(mutated_encoding(encode, chance))
-            outcomes["read"] += 1
-        except RequestError:
-            outcomes["refused"] += 1
-        except BaseException as error:
-            error.add_note(f"case {number} of seed {seed}")
-            raise
-    return outcomes
+    return count_outcomes(mutated_case, count, seed)
 
 
 if __name__ == "__main__":

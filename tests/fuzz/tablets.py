@@ -7,17 +7,16 @@ The property: a tablet becomes blocks, or is refused with a `RequestError`, with
 
 import base64
 import json
-import random
 import sys
-from collections import Counter
+from functools import partial
 from pathlib import Path
 
-from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.services.current.encoded_tablets import plain_tablet
 from iotdb_cluster.server.services.current.tablets import blocks_of_tablets
 from iotdb_cluster.storage.columns.tablets import Tablet
 from tests.fuzz.backups import mutated_bytes
 from tests.fuzz.limits import cap_memory
+from tests.fuzz.outcomes import count_outcomes
 
 RECORDED = json.loads((Path(__file__).parents[1] / "golden" / "java_tablets.json").read_text())
 MEMORY_MB = 500
@@ -56,17 +55,7 @@ def decode(tablet, encodings, compression):
 
 def run(count, seed):
     """Count the outcomes of so many mutations."""
-    outcomes = Counter()
-    for number in range(count):
-        try:
-            decode(*mutated_request(random.Random(f"{seed} {number}")))
-            outcomes["read"] += 1
-        except RequestError:
-            outcomes["refused"] += 1
-        except BaseException as error:
-            error.add_note(f"tablet {number} of seed {seed}")
-            raise
-    return outcomes
+    return count_outcomes(lambda chance: partial(decode, *mutated_request(chance)), count, seed)
 
 
 if __name__ == "__main__":
