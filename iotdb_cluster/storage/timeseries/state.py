@@ -44,7 +44,8 @@ from iotdb_cluster.storage.timeseries.schema.shapes import (
     row_shape,
     rows_without_series,
 )
-from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, Measurements, SchemaTree, Series
+from iotdb_cluster.storage.timeseries.schema.templates import Measurements
+from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, SchemaTree, Series
 from iotdb_cluster.storage.timeseries.schema.widening import after_step, broken_watches
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided

@@ -7,7 +7,7 @@ import pytest
 
 from iotdb_cluster.errors import RowsNotWritten
 from iotdb_cluster.storage.logstore.disk import RealDisk
-from iotdb_cluster.storage.timeseries.schema.tree import Template
+from iotdb_cluster.storage.timeseries.schema.templates import Template
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.block import BlockColumn

@@ -8,7 +8,8 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import NamedTuple
 
-from iotdb_cluster.storage.timeseries.schema.tree import NO_BRANCH, SchemaTree
+from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.paths import ROOT, nodes_of
 
 _LEAST_SHARE = 10

@@ -21,7 +21,8 @@ from operator import attrgetter, index, itemgetter
 from typing import Any
 
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
-from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, SeriesRun, Template
+from iotdb_cluster.storage.timeseries.schema.templates import Template
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, SeriesRun
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk

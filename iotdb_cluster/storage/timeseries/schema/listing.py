@@ -11,17 +11,10 @@ from itertools import chain, groupby, pairwise
 from math import inf
 from typing import NamedTuple
 
+from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch, SimilarLeaves
 from iotdb_cluster.storage.timeseries.schema.child_order import children_in_hash_order
-from iotdb_cluster.storage.timeseries.schema.tree import (
-    NO_BRANCH,
-    NO_MEASUREMENTS,
-    Branch,
-    SchemaTree,
-    SimilarLeaves,
-    Template,
-    measurement_of,
-    schema_of,
-)
+from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template
+from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree, measurement_of, schema_of
 from iotdb_cluster.types.hash_order import in_hash_order
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.patterns import Pattern, Places

@@ -2,19 +2,18 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property, lru_cache
 from itertools import islice, takewhile
 from operator import attrgetter, itemgetter
 from typing import NamedTuple
-from weakref import WeakValueDictionary, ref
 
 import numpy as np
 from numpy.typing import NDArray
 
 from iotdb_cluster.errors import MetadataRefused, PathExists, PathNotFound, RequestError, StorageGroupUnknown
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WideKeys, WidenedSeries, wide_keys
-from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
-from iotdb_cluster.storage.timeseries.schema.sizes import branch_bytes, device_bytes, measurement_bytes, template_bytes
+from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch
+from iotdb_cluster.storage.timeseries.schema.sizes import branch_bytes, device_bytes
+from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template, TemplateUsers
 from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.buckets import Buckets, is_in
 from iotdb_cluster.types.old_wording import below_series
@@ -30,22 +29,17 @@ from iotdb_cluster.types.paths import (
 )
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateTimeseriesPlan
-from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties, TimeseriesSchema
+from iotdb_cluster.types.schema import DataType, Measurement, Properties, TimeseriesSchema
 from iotdb_cluster.types.widening import ROUNDING_WATCH, WIDENED_FROM, keeping_widening, watch_of
 
-_MAX_SHAPES = 64
 _LAYOUTS_MAX_BYTES = 16 << 20
 _SAMPLE_NODES = 1_000
 """Each request with a new device may ask for a sample, so its cost must not grow with the number of devices."""
-_MOST_SHARED = 64
-"""Larger templates are not kept for other devices, because a device that grows series by series creates many."""
 
 _PATH_OF = attrgetter("path")
 _TEMPLATE_OF = attrgetter("template")
 _TYPES_OF = attrgetter("types")
 _NAME_OF = itemgetter(0)
-
-Measurements = tuple[str | None, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,120 +60,6 @@ class SeriesRun(NamedTuple):
     @property
     def size(self) -> int:
         return len(self.measurements) * len(self.devices)
-
-
-class Template:
-    """The measurements of similar devices. A template never changes: a device that gets a series gets another one."""
-
-    def __init__(
-        self,
-        measurements: Mapping[str, Measurement],
-        parent: "Template | None" = None,
-        aliases: Mapping[str, str] | None = None,
-        content_bytes: int | None = None,
-    ) -> None:
-        self.measurements = measurements
-        """In the order of their creation."""
-        self.aliases = _aliases(measurements.values()) if aliases is None else aliases
-        """The names of series by their aliases."""
-        self.row_shapes: BoundedCache[Measurements, RowShape] = BoundedCache(_MAX_SHAPES)
-        self.types = measurements
-        """For checks of names and types only. Devices that differ in nothing but tags share this object."""
-        if len(measurements) <= _MOST_SHARED and any(each.props for each in measurements.values()):
-            self.types = _plain(
-                tuple([(name, each.data_type, _first_type(each)) for name, each in measurements.items()])
-            )
-        self._derived: WeakValueDictionary[object, Template] = WeakValueDictionary()
-        self._latest: tuple[object, ref[Template]] | None = None
-        """The last call of `with_more` and its result. Similar devices are often created one after the other."""
-        # Keeps the parents alive, so that the next device with these measurements finds the same templates. A parent
-        # has fewer measurements. So a device whose series change again and again does not keep all earlier templates.
-        self.parent = parent
-        self.content_bytes: int = measurement_bytes(measurements.values()) if content_bytes is None else content_bytes
-        shared_bytes = 0 if parent is None else parent.content_bytes
-        self.size_bytes = template_bytes(len(measurements)) + self.content_bytes - shared_bytes
-        """Its memory, without what its parent has, too."""
-
-    @cached_property
-    def positions(self) -> Mapping[str, int]:
-        return {name: at for at, name in enumerate(self.measurements)}
-
-    @cached_property
-    def is_aligned(self) -> bool:
-        return any((ALIGNED, "true") in each.props for each in self.measurements.values())
-
-    def with_more(self, measurements: tuple[Measurement, ...]) -> "Template":
-        """The template for a device that also gets these measurements."""
-        if self._latest is not None and self._latest[0] is measurements and (latest := self._latest[1]()) is not None:
-            return latest
-        found = self._derived.get(measurements)
-        if found is None:
-            together = {**self.measurements, **{each.name: each for each in measurements}}
-            are_new = len(together) == len(self.measurements) + len(measurements)
-            parent = self if len(self.measurements) < len(together) <= _MOST_SHARED else None
-            aliases = {**self.aliases, **_aliases(measurements)} if are_new else None
-            replaced = [self.measurements[each.name] for each in measurements if each.name in self.measurements]
-            content_bytes = self.content_bytes + measurement_bytes(measurements) - measurement_bytes(replaced)
-            found = Template(together, parent, aliases, content_bytes)
-            self._derived[measurements] = found
-        self._latest = measurements, ref(found)
-        return found
-
-    def without(self, name: str) -> "Template":
-        """The template for a device that loses a measurement."""
-        found = self._derived.get(name)
-        if found is None:
-            left = {each: measurement for each, measurement in self.measurements.items() if each != name}
-            content_bytes = self.content_bytes - measurement_bytes([self.measurements[name]])
-            found = self._derived[name] = Template(left, content_bytes=content_bytes)
-        return found
-
-
-@lru_cache(256)
-def _plain(heads: tuple[tuple[str, DataType, Properties], ...]) -> Mapping[str, Measurement]:
-    return {name: Measurement(name, data_type, props=props) for name, data_type, props in heads}
-
-
-def _first_type(series: Measurement) -> Properties:
-    """The only property that decides which types a series takes."""
-    return tuple([pair for pair in series.props if pair[0] == WIDENED_FROM]) if series.props else ()
-
-
-def _watched_names(measurements: Iterable[Measurement]) -> set[str]:
-    return {each.name for each in measurements if watch_of(each) is not None}
-
-
-def _aliases(measurements: Iterable[Measurement]) -> Mapping[str, str]:
-    return {value: each.name for each in measurements for key, value in each.props if key == ALIAS}
-
-
-NO_MEASUREMENTS = Template({})
-
-
-class _TemplateUsers:
-    """Counts the devices and templates of one tree that keep each template alive, so that its memory counts once."""
-
-    def __init__(self) -> None:
-        self._counts: dict[Template, int] = {}
-
-    def add(self, template: Template | None) -> int:
-        """Return the bytes that this user adds."""
-        if template is None or template is NO_MEASUREMENTS:
-            return 0
-        count = self._counts.get(template, 0)
-        self._counts[template] = count + 1
-        return 0 if count else template.size_bytes + self.add(template.parent)
-
-    def remove(self, template: Template | None) -> int:
-        """Return the bytes that are freed."""
-        if template is None or template is NO_MEASUREMENTS:
-            return 0
-        count = self._counts[template]
-        if count > 1:
-            self._counts[template] = count - 1
-            return 0
-        del self._counts[template]
-        return template.size_bytes + self.remove(template.parent)
 
 
 class Device:
@@ -233,82 +113,6 @@ class Device:
         if wanted == WILDCARD:
             return sorted(self.template.measurements)
         return [wanted] if wanted in self.template.measurements else []
-
-
-@dataclass(frozen=True)
-class SimilarLeaves:
-    """Devices without children that have the same template."""
-
-    template: Template
-    created: Sequence[Sequence[int]]
-    """The positions of the series of each device in the order of creation."""
-
-    @cached_property
-    def were_created_in_turn(self) -> bool:
-        """True if they were created one whole device after the other, with no other series in between."""
-        width, first = len(self.created[0]), self.created[0][0]
-        ends = range(first + width - 1, first + width * len(self.created), width)
-        return all(own[-1] == end and own[0] == end - width + 1 for own, end in zip(self.created, ends, strict=True))
-
-
-class Branch:
-    """A node of the tree with devices below it. Changed by one thread, under the store's lock."""
-
-    __slots__ = ("_kept_leaves", "_kept_until", "_oldest_first", "children", "devices", "series", "size_bytes")
-
-    def __init__(self) -> None:
-        self.children: dict[str, int] = {}
-        """The paths of the devices and branches directly below. No series in one was created before its number."""
-        self.devices = self.series = 0
-        """The devices on all levels below, and their series."""
-        self.size_bytes = 0
-        """The memory of this branch and of all below it. A shared template counts where it was used first."""
-        self._oldest_first: list[str] | None = []
-        self._kept_leaves: dict[int, SimilarLeaves] = {}
-        """What listings have found from some positions of `oldest_first` on. A new child leaves these valid."""
-        self._kept_until = 0
-        """No child with a greater number is among the kept leaves."""
-
-    def oldest_first(self) -> Sequence[str]:
-        """The children, sorted by their numbers. The result may grow while it is read."""
-        if self._oldest_first is None:
-            self._oldest_first = sorted(self.children, key=self.children.__getitem__)
-        return self._oldest_first
-
-    def kept_leaves(self, children: Sequence[str], begin: int) -> SimilarLeaves | None:
-        """What `keep_leaves` has got for these children, unless one of them has changed since."""
-        return self._kept_leaves.get(begin) if children is self._oldest_first else None
-
-    def keep_leaves(self, children: Sequence[str], begin: int, leaves: SimilarLeaves) -> None:
-        """Note that the children from `begin` on are these leaves. Any thread may call this under the store's lock."""
-        if children is self._oldest_first:
-            last = children[begin + len(leaves.created) - 1]
-            self._kept_leaves[begin] = leaves
-            self._kept_until = max(self._kept_until, self.children[last])
-
-    def forget_leaves(self) -> None:
-        self._kept_leaves.clear()
-        self._kept_until = 0
-
-    def add(self, child: str, created: int) -> None:
-        """A series was created at or below a child."""
-        known, order = self.children.get(child), self._oldest_first
-        if known is None and order is not None and (not order or self.children[order[-1]] < created):
-            self.children[child] = created
-            order.append(child)
-        elif known is None or created < known:
-            self.children[child] = created
-            self._oldest_first = None
-            self.forget_leaves()
-        elif known <= self._kept_until:
-            self.forget_leaves()
-
-    def remove(self, child: str) -> None:
-        del self.children[child]
-        self._oldest_first = None
-
-
-NO_BRANCH = Branch()
 
 
 def schema_of(device: str, measurement: Measurement) -> TimeseriesSchema:
@@ -367,6 +171,10 @@ def _have_all(devices: Iterable[Device], keys: ColumnKeys) -> bool:
     return True
 
 
+def _watched_names(measurements: Iterable[Measurement]) -> set[str]:
+    return {each.name for each in measurements if watch_of(each) is not None}
+
+
 @dataclass(slots=True)
 class _Removal:
     """A deletion on its way through the tree, with the sums of what it has removed so far."""
@@ -410,7 +218,7 @@ class SchemaTree:
         self._wide_keys: dict[str, WideKeys] = {}
         self._widened: WidenedSeries | None = NONE_WIDENED
         """A copy of `_wide_keys` for other threads. None until it is needed after a change."""
-        self._template_users = _TemplateUsers()
+        self._template_users = TemplateUsers()
 
     @property
     def series_count(self) -> int:
