@@ -259,8 +259,18 @@ def test_the_time_of_the_last_value_is_a_time(run: Callable[..., Result], column
 def test_a_long_label_is_broken_behind_its_dots_and_a_long_name_anywhere() -> None:
     assert ["root.weather.", "sand_point.temperature"] == lines_of_label("root.weather.sand_point.temperature")
     assert ["max_value(root.a.b.c)"] == lines_of_label("max_value(root.a.b.c)")
-    assert ["root.", "a" * 22, "aaa.", "b"] == lines_of_label(f"root.{'a' * 25}.b")
+    assert ["root.", "a" * 32, "aaa.", "b"] == lines_of_label(f"root.{'a' * 35}.b")
     assert [""] == lines_of_label("")
+
+
+@pytest.mark.parametrize("width", [80, 160])
+def test_the_headings_of_a_wide_statement_stay_whole(node: RunningNode, width: int) -> None:
+    out = io.StringIO()
+    with Session([node.client_address], dialect="current") as session:
+        result = session.query("SHOW PIPES DETAILS")
+        show_table(result, terminal(out, width))
+    assert "EstimatedRemainingSeconds" in result.columns
+    assert set(result.columns) <= set(out.getvalue().split())
 
 
 @pytest.mark.parametrize("dialect", ["current", "2020"])

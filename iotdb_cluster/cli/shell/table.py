@@ -19,7 +19,10 @@ TABLE_ROWS = 500
 """Rows of one table if the output is not paged."""
 
 LABEL_WIDTH = 22
-"""Longer labels are broken into lines of this width."""
+"""A longer path is broken after its dots, into lines of this width."""
+
+NAME_WIDTH = 32
+"""A longer name is broken anywhere. The names of the columns of SHOW statements are shorter."""
 
 BESIDE_CELL = 2
 
@@ -40,6 +43,12 @@ def show_table(
     names = short_names(result.columns)
     labels = [TIME, *names.names] if result.has_time else names.names
     is_number = [pa.types.is_integer(kind) or pa.types.is_floating(kind) for kind in result.schema.types]
+
+    def show_part(columns: list[list[str]]) -> None:
+        for places in _column_groups(labels, columns, console.width, _key_count(result)):
+            rows = zip(*(columns[at] for at in places), strict=True)
+            console.print(_table([labels[at] for at in places], rows, [is_number[at] for at in places]))
+
     shown = 0
     if names.prefix:
         console.print(f"{names.prefix}:", style="dim", markup=False, highlight=False)
@@ -48,12 +57,9 @@ def show_table(
             result.close()
             break
         shown += len(part)
-        columns = [cell_texts(column) for column in part.columns]
-        for places in _column_groups(labels, columns, console.width, _key_count(result)):
-            rows = zip(*(columns[at] for at in places), strict=True)
-            console.print(_table([labels[at] for at in places], rows, [is_number[at] for at in places]))
+        show_part([cell_texts(column) for column in part.columns])
     if not shown:
-        console.print(_table(labels, [], is_number))
+        show_part([[] for _ in labels])
     return shown
 
 
@@ -101,4 +107,4 @@ def lines_of_label(label: str) -> list[str]:
         if lines[-1] and cell_len(lines[-1] + name) > LABEL_WIDTH:
             lines.append("")
         lines[-1] += name
-    return [line[at : at + LABEL_WIDTH] for line in lines for at in range(0, max(len(line), 1), LABEL_WIDTH)]
+    return [line[at : at + NAME_WIDTH] for line in lines for at in range(0, max(len(line), 1), NAME_WIDTH)]
