@@ -3,19 +3,22 @@
 import re
 import stat
 from contextlib import contextmanager
-from dataclasses import fields
+from dataclasses import fields, replace
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
+from iotdb_cluster.cli.local import joining_configuration
 from iotdb_cluster.cli.main import app
+from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.server.node.configuration.config_text import as_yaml, with_settings
 from iotdb_cluster.settings import Settings
+from tests.client.reports import NODES, group, healthy
 from tests.nodes.rig import ALONE, new_nodes, running
 from tests.project.collector import Collector
 
@@ -81,6 +84,56 @@ def test_the_verdict_on_zones_counts_the_members_and_the_new_machines(tmp_path):
     with cluster_here(tmp_path, zone="north", cluster_secret=SECRET, password="not the default"):
         assert "warning: the cluster will not survive" in init("127.0.0.2@north", "127.0.0.3@south", "--join")
         assert "any one of its 3 zones" in init("127.0.0.4@gate", "127.0.0.5@south", "--join")
+
+
+MEMBERS = tuple(replace(node, ip=f"10.0.0.{node.identifier}", meta_port=9003) for node in NODES)
+
+
+@pytest.fixture
+def responding(monkeypatch):
+    """The reports of the members that respond. The configuration of 10.0.0.1 is in ./conf."""
+    reports = []
+    init("10.0.0.1")
+    monkeypatch.setattr(joining_configuration, "_running_report", lambda existing: reports[0])
+    monkeypatch.setattr(joining_configuration, "survey_from", lambda report: Survey(reports))
+    return reports
+
+
+def member(me, *groups, members=MEMBERS, **changes):
+    return healthy(me, *groups, node=MEMBERS[me - 1], members=members, **changes)
+
+
+def test_a_new_machine_takes_the_place_of_a_dead_member(responding):
+    responding += [member(1), member(2)]
+    output = init("10.0.0.4", "10.0.0.5", "--join")
+    assert "warning: 10.0.0.3:9003 does not respond" in output
+    first, second = [line for line in output.splitlines() if line.startswith("next: ")]
+    assert "run 'iotdb-cluster replace 3' if 10.0.0.3:9003 is lost for good" in first
+    assert second.endswith("run 'iotdb-cluster add -d'")
+    assert "'iotdb-cluster replace 3' as in" in init("10.0.0.6", "--join", "--systemd")
+
+    output = init("10.0.0.3", "--join")
+    assert (False, True) == ("does not respond" in output, output.endswith("run 'iotdb-cluster replace 3'\n"))
+
+
+def test_a_dead_member_does_not_count_for_the_verdict_on_zones(responding):
+    zones = {1: "north", 2: "south", 3: "gate"}
+    responding += [member(me, zones=zones) for me in (1, 2)]
+    assert "will not survive the loss of the zone north" in init("10.0.0.4@north", "--join")
+    assert "any one of its 3 zones (gate, north, south)" in init("10.0.0.5@gate", "--join")
+
+
+def test_no_replacement_is_advised_without_a_majority(responding):
+    responding.append(member(1, group(None, None, 1)))
+    output = init("10.0.0.4", "--join")
+    assert (2, False) == (output.count("'After the loss of a majority'"), "iotdb-cluster replace" in output)
+    assert "next: start 10.0.0.2:9003, 10.0.0.3:9003 again" in output
+
+
+def test_a_machine_at_the_address_of_a_member_makes_no_room_for_more_replicas(responding):
+    responding += [member(me, members=MEMBERS[:2], replica_num=2) for me in (1, 2)]
+    assert "so that one node may fail" not in init("10.0.0.2", "--join")
+    assert "so that one node may fail" in init("10.0.0.3", "--join")
 
 
 def test_certificates_come_only_from_the_authority_that_the_cluster_trusts(tmp_path):

@@ -20,8 +20,10 @@ from iotdb_cluster.cli.local.new_configuration import (
 )
 from iotdb_cluster.cli.local.systemd_units import SERVICE_CONF
 from iotdb_cluster.client.admin.calls import ask_report
+from iotdb_cluster.client.admin.health.lost_nodes import group_without_majority, remedy_for_loss
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.health.zone_verdict import ZonePlan
+from iotdb_cluster.client.admin.node_changes import survey_from
 from iotdb_cluster.client.connections.cluster_secrets import remember_configuration
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError, StatusCode
@@ -62,7 +64,9 @@ def write_joining_configurations(
     `CommandRefused` or `StartRefused` before anything is written.
     """
     existing = load(conf)
-    growth = _Growth(existing, _running_report(existing), *split_zones(hosts), authority_directory is not None)
+    report = _running_report(existing)
+    survey = None if report is None else survey_from(report)
+    growth = _Growth(existing, survey, *split_zones(hosts), authority_directory is not None)
     growth.check()
     changes = growth.changes()
     changed_file = _changed_content(existing, changes) if changes else None
@@ -86,6 +90,7 @@ def write_joining_configurations(
     return [
         *lines,
         *growth.warnings(),
+        *growth.warnings_of_silence(),
         *growth.forecast(),
         *growth.next_steps(directory, needs_restart=bool(changes), systemd=systemd),
     ]
@@ -93,10 +98,10 @@ def write_joining_configurations(
 
 @dataclass(frozen=True)
 class _Growth:
-    """The step from an existing node to further `hosts`. `report` is None if the node does not run."""
+    """The step from an existing node to further `hosts`. `survey` is None if the node does not run."""
 
     existing: Configuration
-    report: Report | None
+    survey: Survey | None
     hosts: Sequence[str]
     zones: Mapping[str, str]
     """The zone that the user has named for each host, or the empty string."""
@@ -104,7 +109,40 @@ class _Growth:
 
     @property
     def members(self) -> tuple[Node, ...]:
-        return () if self.report is None else self.report.members
+        return () if self.survey is None else self.survey.members
+
+    def _member_at(self, host: str) -> Node | None:
+        address = (host, self._settings.local_meta_port)
+        return next((node for node in self.members if node.meta_address == address), None)
+
+    @property
+    def _further_hosts(self) -> list[str]:
+        """The hosts that do not have the address of a member."""
+        return [host for host in self.hosts if self._member_at(host) is None]
+
+    @property
+    def _silent(self) -> list[Node]:
+        """The members that do not respond, unless they are being removed."""
+        if self.survey is None:
+            return []
+        return [node for node in self.survey.silent if self.survey.state_of(node.identifier) != "leaving"]
+
+    @property
+    def _irreplaceable(self) -> list[Node]:
+        """The silent members that the cluster would refuse to replace."""
+        return [node for node in self._silent if self.survey and group_without_majority(self.survey, node.identifier)]
+
+    @property
+    def _awaited(self) -> list[Node]:
+        """The silent members, except those that a host replaces by having their address."""
+        replaced = set(map(self._member_at, self.hosts)).difference(self._irreplaceable)
+        return [node for node in self._silent if node not in replaced]
+
+    @property
+    def _predecessors(self) -> dict[str, Node]:
+        """The silent member that each further host should replace, if that member is lost for good."""
+        replaceable = [node for node in self._awaited if node not in self._irreplaceable]
+        return dict(zip(self._further_hosts, replaceable, strict=False))
 
     @property
     def _settings(self) -> Settings:
@@ -237,11 +275,20 @@ class _Growth:
             )
         return lines
 
-    def forecast(self) -> list[str]:
-        """Whether the cluster survives the loss of a zone after all steps."""
-        if self.report is None or self._leaves_loopback:
+    def warnings_of_silence(self) -> list[str]:
+        if self.survey is None:
             return []
-        plan = ZonePlan.of_cluster(Survey([self.report]))
+        return [
+            f"warning: {address_text(node.meta_address)} does not respond, and a new node may have to wait for it. "
+            f"{remedy_for_loss(self.survey, node)}."
+            for node in self._awaited
+        ]
+
+    def forecast(self) -> list[str]:
+        """Whether the cluster survives the loss of a zone after all steps. Nothing if a silent member would stay."""
+        if self.survey is None or self._leaves_loopback or len(self._awaited) > len(self._predecessors):
+            return []
+        plan = ZonePlan.of_cluster(self.survey).without(node.identifier for node in self._predecessors.values())
         for host in self.hosts:
             plan = plan.with_node(address_text((host, self._settings.local_meta_port)), zone_of(self.zones[host], host))
         return (replace(plan, replica_num=Settings().replica_num) if self._gets_replicas else plan).forecast()
@@ -249,7 +296,7 @@ class _Growth:
     @property
     def _gets_replicas(self) -> bool:
         """True if the new hosts make the usual number of replicas possible."""
-        return len(self.members) < Settings().replica_num <= len(self.members) + len(self.hosts)
+        return len(self.members) < Settings().replica_num <= len(self.members) + len(self._further_hosts)
 
     def next_steps(self, directory: Path, *, needs_restart: bool, systemd: bool) -> list[str]:
         steps = []
@@ -258,22 +305,39 @@ class _Growth:
             by_hand = f"iotdb-cluster stop -c {conf} && iotdb-cluster start -d -c {conf}"
             restart = "systemctl restart iotdb-cluster" if conf == SERVICE_CONF else by_hand
             steps.append(f"restart the existing node: '{restart}'")
+        if self._irreplaceable:
+            addresses = ", ".join(address_text(node.meta_address) for node in self._irreplaceable)
+            steps.append(f"start {addresses} again")
         for host in self.hosts:
-            address = (host, self._settings.local_meta_port)
-            old = next((node for node in self.members if node.meta_address == address), None)
-            command = "add -d" if old is None else f"replace {old.identifier}"
             where = (
                 f"in {directory / host},"
                 if self._leaves_loopback
                 else f"copy {directory / host} to its machine, and there"
             )
-            commands = f"'iotdb-cluster install .' and '{START_COMMAND}'" if systemd else f"'iotdb-cluster {command}'"
-            steps.append(f"{where} run {commands}")
+            steps.append(f"{where} run {self._commands_of(host, systemd=systemd)}")
         if self._leaves_loopback:
             steps.append(f"there, run 'iotdb-cluster remove {self._own_address}'")
         elif self._gets_replicas:
             steps.append(f"run 'iotdb-cluster replicas {Settings().replica_num}', so that one node may fail")
         return [f"next: {step}" for step in steps]
+
+    def _commands_of(self, host: str, *, systemd: bool) -> str:
+        if systemd:
+            usual = f"'iotdb-cluster install .' and '{START_COMMAND}'"
+        elif (old := self._member_at(host)) is not None:
+            usual = f"'iotdb-cluster replace {old.identifier}'"
+        else:
+            usual = "'iotdb-cluster add -d'"
+        if (silent := self._predecessors.get(host)) is None:
+            return usual
+        replacement = f"'iotdb-cluster replace {silent.identifier}'"
+        if systemd:
+            # The unit replaces only a member at its own address.
+            replacement = (
+                f"'iotdb-cluster install .' and {replacement} as in 'Adding or replacing a machine' of docs/deploy.md"
+            )
+        address = address_text(silent.meta_address)
+        return f"{replacement} if {address} is lost for good. Otherwise, start that node first, and run {usual}"
 
 
 def _changed_content(existing: Configuration, changes: Mapping[str, str]) -> bytes:

@@ -11,7 +11,7 @@ def remedy_for_loss(survey: Survey, node: Node) -> str:
     """Sentences without the last full stop."""
     is_replaced = survey.answer_at(node) is not None
     situation = "A new member has its address" if is_replaced else "Start it again, or check the network"
-    if lacking := _without_majority(survey, node.identifier):
+    if lacking := group_without_majority(survey, node.identifier):
         return (
             f"{situation}. It cannot be removed or replaced while the group '{lacking}' has no majority. If too many "
             "of its members are lost for good, see 'After the loss of a majority' in docs/recovery.md"
@@ -39,7 +39,7 @@ def _staying(survey: Survey) -> list[NodeId]:
     return [member.identifier for member in survey.members if _is_on_ring(survey, member.identifier)]
 
 
-def _without_majority(survey: Survey, node: NodeId) -> str | None:
+def group_without_majority(survey: Survey, node: NodeId) -> str | None:
     """A group that needs a majority for the removal, and lacks it. The leader's rule is in `metagroup.majorities`."""
     others = [each for each in _staying(survey) if each != node]
     replica_num = survey.newest.replica_num or 1
