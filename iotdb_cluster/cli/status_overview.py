@@ -4,7 +4,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
-from iotdb_cluster.cli.status_tables import moves_table, node_state, show_notices, show_problems
+from iotdb_cluster.cli.status_tables import moves_table, node_state, show_notices, show_problems, show_refused_writes
 from iotdb_cluster.cli.tables import titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import ClusterStatus
@@ -18,6 +18,7 @@ def show_overview(status: ClusterStatus, console: Console, *, has_notices: bool 
     """The details have the notices and the format, too."""
     console.print(_verdict(status), soft_wrap=True)
     show_problems(status, console)
+    show_refused_writes(status, console)
     if status.table_version is None:
         return
     console.print()
@@ -45,10 +46,13 @@ def _verdict(status: ClusterStatus) -> str:
     if not status.can_write:
         return f"[bold red]some data cannot be written now, because its group has no leader[/]; {nodes}"
     fault_count = sum(problem.severity is Severity.FAULT for problem in status.problems)
+    refusals = [] if status.refused_write_age_s is None else ["refused writes"]
     if fault_count:
-        return f"[bold red]{counted(fault_count, 'fault')}[/]: {nodes}.{_consequence(status)}"
-    if status.problems:
-        return f"[bold yellow]{counted(len(status.problems), 'warning')}[/]: {nodes}, and writes are possible"
+        findings = ", and ".join([counted(fault_count, "fault"), *refusals])
+        return f"[bold red]{findings}[/]: {nodes}.{_consequence(status)}"
+    warnings = [counted(len(status.problems), "warning")] if status.problems else []
+    if findings := ", and ".join([*warnings, *refusals]):
+        return f"[bold yellow]{findings}[/]: {nodes}, and {'other writes' if refusals else 'writes'} are possible"
     return f"[bold green]no problems[/]: {nodes}, and writes are possible"
 
 

@@ -23,6 +23,7 @@ COLOURS = {Severity.FAULT: "red", Severity.WARNING: "yellow"}
 def show_status(status: ClusterStatus, console: Console, asked: Address) -> None:
     """The details, and then the problems."""
     show_details(status, console, asked)
+    show_refused_writes(status, console)
     show_problems(status, console)
     if not status.problems:
         console.print("[green]no problems[/]")
@@ -47,6 +48,15 @@ def show_problems(status: ClusterStatus, console: Console) -> None:
     for problem in status.problems:
         label = (f"{problem.severity} {problem.kind}: ", COLOURS[problem.severity])
         console.print(Text.assemble(label, problem.message), soft_wrap=True)
+
+
+def show_refused_writes(status: ClusterStatus, console: Console) -> None:
+    if status.refused_write_age_s is not None:
+        console.print(
+            f"a node refused a write {duration_text(status.refused_write_age_s)} ago, so a writer may be losing data. "
+            "To see who and why, run SHOW REFUSED WRITES as root in 'iotdb-cluster sql'.",
+            soft_wrap=True,
+        )
 
 
 def _show_summary(status: ClusterStatus, console: Console, asked: Address) -> None:

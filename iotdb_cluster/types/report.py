@@ -415,6 +415,11 @@ class Report:
     time_zone_digests: dict[str, str] = field(default_factory=dict)
     """For the named time zones that the node has used, a digest of their rules."""
     series: SeriesReport = SeriesReport()
+    refused_write_age_s: int | None = None
+    """The time since the node's latest entry in SHOW REFUSED WRITES. None without one, and before 0.7.
+
+    Users and causes are left out, because a report needs no login.
+    """
 
     @property
     def meta(self) -> GroupReport | None:

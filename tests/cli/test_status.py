@@ -357,6 +357,38 @@ def test_the_verdict_says_that_a_full_disk_rejects_writes(answers, terminal):
     assert "62.0 MB" in text
 
 
+@pytest.mark.parametrize(
+    ("third", "verdict"),
+    [
+        (healthy(3), "refused writes: 3 of 3 nodes alive, and other writes are possible"),
+        (healthy(3, newest_format=3), "1 warning, and refused writes: 3 of 3 nodes alive, and other writes are"),
+        (None, "1 fault, and refused writes: 2 of 3 nodes alive."),
+    ],
+    ids=["alone", "with a warning", "with a fault"],
+)
+def test_the_verdict_names_refused_writes(answers, terminal, third, verdict):
+    answers |= {9001: healthy(1, refused_write_age_s=900), 9002: healthy(2, refused_write_age_s=5), 9003: third}
+    for options in ([], ["--verbose"]):
+        text = run_status(*options).output
+        assert text.startswith(verdict)
+        assert (1, 1) == (text.count("refused a write 5 s ago"), text.count("SHOW REFUSED WRITES"))
+
+
+def test_the_verdict_forgets_a_refused_write_after_an_hour(answers, terminal):
+    answers |= {9001: healthy(1, refused_write_age_s=3_600), 9002: healthy(2), 9003: healthy(3)}
+    text = run_status().output
+    assert (True, False) == (text.startswith("no problems"), "refused" in text)
+
+
+def test_refused_writes_fail_no_check_of_a_script(answers):
+    answers |= {9001: healthy(1), 9002: healthy(2, refused_write_age_s=5), 9003: healthy(3)}
+    done = run_status("--strict")
+    *_, notice, last = done.output.splitlines()
+    assert (0, True, "no problems") == (done.exit_code, "SHOW REFUSED WRITES" in notice, last)
+    status = json.loads(run_status("--json").stdout)
+    assert ([], 5) == (status["problems"], status["refused_write_age_s"])
+
+
 def test_a_script_gets_the_details_first_and_the_verdict_last(answers):
     answers.update({each.node.meta_port: each for each in map(healthy, (1, 2, 3))})
     first, *_, last = run_status().output.splitlines()

@@ -21,6 +21,8 @@ from iotdb_cluster.types.wording import counted
 ANSWER_TIMEOUT_MS = 2_000
 SURVEY_PAUSE_S = 0.25
 MB = 1_000_000
+RECENT_REFUSAL_S = 3_600
+"""Long enough for a collector that writes only a few times an hour."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +138,11 @@ class ClusterStatus:
     """How far expiry is behind the clock, after a jump or a time without power."""
     backup_age_s: float | None = None
     """The time since the last backup. None before the first one."""
+    refused_write_age_s: int | None = None
+    """The time since a node last refused a write, wholly or in part. None after `RECENT_REFUSAL_S`.
+
+    This is not among the `problems`, because one bad line of a collector must fail no check.
+    """
 
     @property
     def can_write(self) -> bool:
@@ -309,7 +316,13 @@ def status_of(survey: Survey) -> ClusterStatus:
         zone_verdict=verdict(survey),
         expiry_delay_s=max(0, survey.newest.clock.ahead_ms) // 1_000,
         backup_age_s=_backup_age_s(reports),
+        refused_write_age_s=_refused_write_age_s(reports),
     )
+
+
+def _refused_write_age_s(reports: Sequence[Report]) -> int | None:
+    ages_s = [report.refused_write_age_s for report in reports]
+    return min((age_s for age_s in ages_s if age_s is not None and age_s < RECENT_REFUSAL_S), default=None)
 
 
 def _backup_age_s(reports: Sequence[Report]) -> float | None:

@@ -73,6 +73,7 @@ from iotdb_cluster.protocol.rpc.transport import Transport
 from iotdb_cluster.server.node.reports.move_progress import MoveProgress, MoveTargets
 from iotdb_cluster.server.node.reports.reporting import node_report
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpiries
 from iotdb_cluster.server.requests.continuous.run import ContinuousQueryRun
 from iotdb_cluster.server.requests.node_changes import NodeChanges
@@ -137,6 +138,7 @@ class ClusterNode:
         )
         self.cluster = ClusterView()
         self._creations = CreationIndexes()
+        self._refusals = RefusalLog()
         self.groups = DataGroups(runtime, store_settings.memtable_limit_bytes)
         self._series_room = SeriesRoom(self.context, lambda: sum([member.store.series_bytes for member in self.groups]))
         self.group_client = GroupClient(
@@ -239,7 +241,9 @@ class ClusterNode:
     def parts(self) -> ClusterPorts:
         remote = RemoteFragments(self.peers)
         time_ns = self._agreed_clock.estimate_ns
-        node = NodeParts(self.context, self.cluster, self.groups, self.group_client, self.readers, remote, time_ns)
+        node = NodeParts(
+            self.context, self.cluster, self.groups, self.group_client, self.readers, remote, time_ns, self._refusals
+        )
         writes = Writes(self.context, self.cluster, self.group_client)
         reachability = self._control.reachability
         return ClusterPorts(
@@ -297,6 +301,7 @@ class ClusterNode:
             name_troubles=self._name_troubles(),
             snapshots=self._maker.hooks.receiver.reports(),
             failing_processes=self.failing_processes(),
+            refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),
         )
 
     def _leaderless_ms(self, header: NodeId | None) -> int | None:

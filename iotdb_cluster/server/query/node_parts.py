@@ -36,8 +36,8 @@ class NodeParts:
     """Calls to other nodes for series and rows."""
     agreed_time_ns: Callable[[], int]
     """Estimates the time on which most nodes agree, while there are jobs or continuous queries."""
+    refusals: RefusalLog
     caches: QueryCaches = field(default_factory=QueryCaches)
-    refusals: RefusalLog = field(default_factory=RefusalLog)
 
     @property
     def precision(self) -> Precision:

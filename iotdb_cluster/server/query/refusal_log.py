@@ -53,6 +53,13 @@ class RefusalLog:
         with self._guard:
             return [entry for key, entry in self._entries.items() if writer in (None, key.writer)]
 
+    def latest_age_s(self, now_ms: int) -> int | None:
+        """The time since the latest request of any user. None if there was none."""
+        with self._guard:
+            latest = next(reversed(self._entries.values()), None)
+        # After the clock has gone back, a request must not count as new until the clock has caught up.
+        return None if latest is None else abs(now_ms - latest.last_at_ms) // 1_000
+
     def _make_room(self, writer: Writer, address: str) -> None:
         own = [key for key in self._entries if key.address == address and key.writer == writer]
         if len(own) >= ENTRIES_OF_CLIENT_MAX_COUNT:

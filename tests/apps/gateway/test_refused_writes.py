@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.requests import refusals
@@ -43,6 +44,11 @@ def test_each_way_to_write_is_listed_once(node: RunningNode, http: Http, session
     assert 200 != http.post("/rest/v2/insertTablet", tablet).json["code"]
     counts = {name: [count for _, _, count, _ in listed(session, name)] for name in names}
     assert {name: [1] for name in names} == counts, listed(session)
+
+
+def test_status_learns_of_a_refused_line(node: RunningNode, http: Http, database: str) -> None:
+    assert 400 == http.post("/write", "broken", db=database).status
+    assert ask_cluster(node.meta_address).refused_write_age_s is not None
 
 
 def test_only_inserts_count_among_the_statements_that_do_not_parse(session: Session, database: str) -> None:

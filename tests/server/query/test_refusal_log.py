@@ -16,6 +16,15 @@ def test_causes_that_differ_only_in_values_share_an_entry() -> None:
     ] == log.entries(ANNA)
 
 
+def test_the_age_is_that_of_the_latest_request() -> None:
+    log = RefusalLog()
+    assert log.latest_age_s(1_000) is None
+    for cause, now_ms in (("first", 1_000), ("second", 2_000), ("first", 9_000)):
+        log.add(ANNA, "a", [cause], now_ms)
+    assert 3 == log.latest_age_s(12_000)
+    assert 7 == log.latest_age_s(2_000), "the clock has gone back"
+
+
 def test_one_client_cannot_push_out_the_others() -> None:
     log = RefusalLog()
     log.add(ANNA, "quiet", ["no privilege"], 0)
