@@ -49,8 +49,8 @@ def write_joined(
     results: list[Outcome | RequestError | None] = [None] * len(bodies)
     chosen = list(range(len(bodies)))
     joined = _Joined(bodies, precision, session.precision)
-    if joined.doubtful:
-        chosen = [position for position in chosen if position not in joined.doubtful]
+    while joined.doubtful:
+        chosen = [position for at, position in enumerate(chosen) if at not in joined.doubtful]
         if not chosen:
             return results
         joined = _Joined([bodies[position] for position in chosen], precision, session.precision)

@@ -13,9 +13,10 @@ from iotdb_cluster.apps.gateway.joining import Joiner
 from iotdb_cluster.apps.line_protocol.joined_bodies import is_joinable
 from iotdb_cluster.apps.line_protocol.writer import LineWriter
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.errors import NoLeader, RowsRefused
+from iotdb_cluster.errors import MalformedInput, NoLeader, RowsRefused
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from tests.apps.gateway.rig import ROOT, TIMEOUT_S
+from tests.apps.gateway.test_refused_writes import listed
 from tests.nodes.rig import wait_for
 
 
@@ -138,6 +139,16 @@ def test_all_requests_learn_that_their_call_has_failed(together, monkeypatch):
 
     monkeypatch.setattr(Session, "insert_columns", fail)
     assert [503] * 3 == statuses(together("a v=1 1", "b v=1 1", "c v=1 1"))
+
+
+def test_each_request_of_a_refused_call_is_listed_once(together, session, database, monkeypatch):
+    def refuse(session, rows, **options):
+        if len(rows):
+            raise MalformedInput(f"no rows for {database}")
+
+    monkeypatch.setattr(Session, "insert_columns", refuse)
+    assert [400] * 3 == statuses(together("a v=1 1", "b v=1 1", "c v=1 1"))
+    assert [3] == [count for _, _, count, _ in listed(session, f"no rows for {database}")]
 
 
 def test_the_recording_of_one_request_does_not_excuse_the_wrong_unit_of_another(together):
