@@ -65,8 +65,9 @@ class LiveDatabase:
         step = RulesAdded(expired=tuple(times.items()), is_restore=True)
         self._calls.call("backupStep", step.encode(), None)
 
-    def has_points(self, devices: Sequence[str], first: int, last: int) -> bool:
-        return any(len(block) for block in self._reads.scan(devices, None, first, last, RowChoice.WITH_VALUES))
+    def devices_with_points(self, devices: Sequence[str], first: int, last: int) -> set[str]:
+        blocks = self._reads.scan(devices, None, first, last, RowChoice.NEWEST)
+        return {device for block in blocks for device in block.devices}
 
     def types_below(self, path: str) -> dict[str, SeriesTypes]:
         """The series at or below a device, by device. Similar devices share one mapping."""

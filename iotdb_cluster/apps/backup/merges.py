@@ -32,6 +32,8 @@ from iotdb_cluster.types.widening import may_round, widening_advice
 
 _NOT_CHOSEN, _NO_PLACE = -1, -2
 """In place of the type of a live series: the merge leaves this series out, or no live series can take its values."""
+DEVICE_RULES_MAX_COUNT = 100
+"""The meta state keeps each expired time for good. So more devices than these share the rule of their TTL."""
 
 
 SavedSeries = Mapping[str, Sequence[tuple[Measurement, ...]]]
@@ -164,28 +166,31 @@ class Merger:
         """Tell the cluster how far the saved points had expired, before it gets any of them.
 
         Otherwise a continuous query would take the rest of a partly expired window for all of it, and replace the
-        result of the whole window. A history that the database has itself is exempt, so its results stay correctable.
+        result of the whole window. A device with its own history is exempt, so its results stay correctable.
         """
         saved = expired_times(self._generation.state, self._path, self._generation.databases[self._path])
-        times = {self._renamed(rule): time for rule, time in saved.items()}
-        if max(times.values()) == LEAST_TIME:
+        rules = {self._renamed(rule): time for rule, time in saved.items()}
+        if max(rules.values()) == LEAST_TIME:
             return
         devices_by_rule: dict[str, list[str]] = {}
         for device in self._chosen:
-            devices_by_rule.setdefault(rule_for(device, times), []).append(device)
-        for rule, time in times.items():
-            devices = devices_by_rule.get(rule)
-            if not devices or time == LEAST_TIME or self._has_history_across(devices, time):
-                times[rule] = LEAST_TIME
+            devices_by_rule.setdefault(rule_for(device, rules), []).append(device)
+        times = dict.fromkeys(rules, LEAST_TIME)
+        for rule, time in rules.items():
+            if time != LEAST_TIME and rule in devices_by_rule:
+                times |= dict.fromkeys(self._paths_to_record(rule, devices_by_rule[rule], time), time)
         if max(times.values()) != LEAST_TIME:
             self._live.record_expiry(times)
 
-    def _has_history_across(self, devices: Sequence[str], time: int) -> bool:
-        """True if the database has points of these devices in the day before a time, and in the day after it."""
+    def _paths_to_record(self, rule: str, devices: Sequence[str], time: int) -> list[str]:
+        """The devices that lack points in the day before a time or in the day after it, or a rule that covers them."""
         day = self._generation.state.precision.from_ns(UNITS_NS["d"])
-        before = (max(LEAST_TIME, time - day), time)
-        after = (min(GREATEST_TIME, time + 1), min(GREATEST_TIME, time + day))
-        return self._live.has_points(devices, *before) and self._live.has_points(devices, *after)
+        before = self._live.devices_with_points(devices, max(LEAST_TIME, time - day), time)
+        after = self._live.devices_with_points(devices, min(GREATEST_TIME, time + 1), min(GREATEST_TIME, time + day))
+        without_history = sorted(set(devices) - (before & after))
+        if len(without_history) == len(devices) or len(without_history) > DEVICE_RULES_MAX_COUNT:
+            return [rule]
+        return without_history
 
     # -- points --------------------------------------------------------------------------------------------------------
 

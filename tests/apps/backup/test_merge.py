@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from iotdb_cluster.apps.backup import saved_rows
+from iotdb_cluster.apps.backup import merges, saved_rows
 from iotdb_cluster.apps.backup.live_database import LiveDatabase
 from iotdb_cluster.apps.backup.sources import ClusterCalls
 from iotdb_cluster.client.connections.logins import Account
@@ -180,10 +180,10 @@ def test_a_continuous_query_computes_the_merged_points_again(server, dest, merge
     wait_for(lambda: server.sql("SELECT v FROM root.sums.d") == [(0, 3), (HOUR, 4)], "the sums after the merge")
 
 
-def save_a_cut_window(server, dest):
+def save_a_cut_window(server, dest, query=SUM_QUERY):
     """Back up the sum 3 of an hour whose first point has expired, and forget everything. Returns that hour."""
     start = (time.time_ns() // 10**6 // HOUR - 10) * HOUR
-    server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 1), ({start + HOUR - 1}, 2)", SUM_QUERY)
+    server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 1), ({start + HOUR - 1}, 2)", query)
     wait_for(lambda: [(start, 3)] == server.sql(SUMS), "the sum")
     server.sql(f"SET TTL TO root.raw {time.time_ns() // 10**6 - start - HOUR // 2}")
     wait_for(lambda: 1 == len(server.sql("SELECT v FROM root.raw.d")), "the first point expires")
@@ -212,6 +212,28 @@ def test_a_merge_into_a_longer_history_lets_corrections_reach_its_results(server
         merge("--database", "root.raw")
         server.sql(f"INSERT INTO root.raw.d(time, v) VALUES ({start}, 5)")
         wait_for(lambda: [(start, 7), (start + HOUR, 4)] == server.sql(SUMS), "the corrected sum")
+
+
+@pytest.mark.parametrize("rules_max_count", [0, 1])
+def test_the_history_of_another_device_does_not_cost_the_result_of_a_cut_window(
+    server, dest, merge, monkeypatch, rules_max_count
+):
+    monkeypatch.setattr(merges, "DEVICE_RULES_MAX_COUNT", rules_max_count)
+    query = "CREATE CQ c BEGIN SELECT sum(v) INTO root.sums.${2}(v) FROM root.raw.* GROUP BY(1h) ALIGN BY DEVICE END"
+    other_sums = "SELECT v FROM root.sums.other"
+    with quick_queries():
+        server.sql("CREATE TIMESERIES root.raw.other.v DOUBLE")
+        start = save_a_cut_window(server, dest, query)
+        server.sql(f"INSERT INTO root.raw.other(time, v) VALUES ({start}, 1), ({start + HOUR}, 4)")
+        merge("--database", "root.raw")
+        merge("--database", "root.sums")
+        server.sql(query)
+        wait_for(lambda: (start + HOUR, 4) in server.sql(other_sums), "the query has run")
+        server.sql(f"INSERT INTO root.raw.other(time, v) VALUES ({start}, 5), ({start + HOUR}, 6)")
+        wait_for(lambda: (start + HOUR, 6) in server.sql(other_sums), "the query has run again")
+    assert [(start, 3)] == server.sql(SUMS)
+    # If one rule must cover both devices, the window of the other one counts as cut, too.
+    assert bool(rules_max_count) == ((start, 5) in server.sql(other_sums))
 
 
 def test_a_dropped_target_gets_the_results_of_expired_points_back(server, dest, merge):
