@@ -29,7 +29,7 @@ class Field(NamedTuple):
 
 
 Shape = tuple[Field | None, ...]
-"""The fields of a row in the order of its values: at least one, and each name once. None skips a value."""
+"""The fields of a row in the order of its values: at least one. None skips a value."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -645,13 +645,15 @@ def test_the_administration_page_shows_each_user_what_that_user_may_see(visit: V
             "GRANT READ_DATA ON root.lab.** TO USER `carla-1`",
         ):
             session.execute(statement)
-        assert 400 == http.post("/write", "m v=<img/src=x>", db="plant").status
         page = visit(http, "/#admin")
 
         def section(name: str) -> Locator:
             return page.get_by_role("region", name=name)
 
         expect(section("Problems")).to_contain_text("Everything is in order")
+        assert 400 == http.post("/write", "m v=<img/src=x>", db="plant").status
+        page.get_by_role("button", name="Refresh").click()
+        expect(section("Problems")).to_contain_text("a node refused a write")
         expect(section("Last backup")).to_contain_text("no backup yet")
         expect(section("Refused writes").locator("tbody tr")).to_contain_text(["<img/src=x>"])
         expect(section("Continuous queries").locator("td")).to_contain_text(["hourly", "active", "root"])

@@ -79,7 +79,7 @@ async function rowsOf(sql, signal) {
 const samplesOf = ({ nodes }, name) => Object.values(nodes).flatMap(({ samples }) => samples.filter((sample) => sample.name === name));
 
 async function problems({ cluster }) {
-  return problemList((await cluster).cluster.problems);
+  return problemList((await cluster).cluster);
 }
 
 async function jobs({ signal }) {

@@ -1,7 +1,7 @@
 // Page "Cluster": nodes, databases, groups, moves and problems, live. The badge in the header shows the same state.
 
 import { isAbort, request } from "./api.js";
-import { bytes, failed, h, loading, number } from "./dom.js";
+import { bytes, duration, failed, h, loading, number } from "./dom.js";
 import { listing } from "./table.js";
 
 const PAGE_REFRESH_MS = 2000;
@@ -86,7 +86,7 @@ function draw(place, now, previous) {
   const databases = Object.entries(cluster.databases).sort(([, a], [, b]) => sizeOf(b) - sizeOf(a));
   place.replaceChildren(h("div", {},
     h("h1", {}, cluster.cluster_name === "default" ? "Cluster" : cluster.cluster_name),
-    problemList(cluster.problems, cluster.change ? "No problems. A change is under way: keep all nodes running." : undefined),
+    problemList(cluster, cluster.change ? "No problems. A change is under way: keep all nodes running." : undefined),
     h("div", { class: "tiles" },
       tile("Nodes", `${alive} of ${cluster.nodes.length}`, alive === cluster.nodes.length ? "all respond" : "respond"),
       tile("Groups", `${groups.filter(isLed).length} of ${groups.length}`, "have a leader"),
@@ -121,7 +121,15 @@ function moveTable(moves) {
   return listing(["From group", "To group", "State", "Copied"], rows, "moves");
 }
 
-export function problemList(problems, ifNone = "Everything is in order.") {
+// Refused writes are not among the problems of the API, because they must fail no check. People should see them there.
+function refusedWrites(ageS) {
+  if (ageS === null) return [];
+  const message = `a node refused a write ${duration(ageS)} ago, so a writer may be losing data. The page Admin lists who and why.`;
+  return [{ kind: "SHOW REFUSED WRITES", severity: "warning", message }];
+}
+
+export function problemList(cluster, ifNone = "Everything is in order.") {
+  const problems = [...cluster.problems, ...refusedWrites(cluster.refused_write_age_s)];
   if (!problems.length) return h("p", { class: "card fine" }, ifNone);
   const row = ({ kind, severity, message }) => h("li", { class: `card ${severity}` }, h("b", {}, severity), h("span", {}, withGroupNames(message)), h("code", {}, kind));
   return h("ul", { class: "problems", role: "alert" }, problems.map(row));
