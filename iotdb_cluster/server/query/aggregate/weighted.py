@@ -25,7 +25,6 @@ from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.predicates import time_range
 from iotdb_cluster.server.query.rows import empty_column
 from iotdb_cluster.server.query.scan.devices import DeviceCursor
-from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.storage.columns.blocks import ColumnKey
@@ -60,9 +59,8 @@ class WeightedCall(NamedTuple):
 class WeightedAggregator:
     """Computes the time-weighted aggregates of one query."""
 
-    def __init__(self, sources: Sources, finder: RouteFinder, within: TimeRange, *, is_left_open: bool) -> None:
+    def __init__(self, sources: Sources, within: TimeRange, *, is_left_open: bool) -> None:
         self._sources = sources
-        self._finder = finder
         self._within = within
         self._is_left_open = is_left_open
 
@@ -80,7 +78,7 @@ class WeightedAggregator:
         waiting = iter(sorted(numbers_of_calls.values(), key=lambda number: calls[number].series.path))
         found: dict[int, Column] = {}
         while numbers := list(islice(waiting, max(1, BATCH_CELLS // cells.count))):
-            batch = _Batch(self._sources, self._finder, [calls[number] for number in numbers], cells)
+            batch = _Batch(self._sources, [calls[number] for number in numbers], cells)
             found.update(zip(numbers, await batch.columns(has_end=self._within.has_end), strict=True))
         return [found[number] for number in firsts]
 
@@ -99,9 +97,8 @@ _Feed = tuple[ColumnKey, int]
 class _Batch:
     """Some distinct calls, whose cells all fit into memory."""
 
-    def __init__(self, sources: Sources, finder: RouteFinder, calls: Sequence[WeightedCall], cells: Cells) -> None:
+    def __init__(self, sources: Sources, calls: Sequence[WeightedCall], cells: Cells) -> None:
         self._sources = sources
-        self._finder = finder
         self._calls = calls
         self._cells = cells
         self._first, self._last = int(cells.firsts[0]), int(cells.firsts[-1]) - 1
@@ -202,7 +199,7 @@ class _Batch:
         for name, by_device in by_name.items():
             row_of_device = np.array(list(by_device.values()))
             scan = DeviceScan(list(by_device), frozenset({name}), first, last, RowChoice.WITH_VALUES)
-            cursor = DeviceCursor(self._finder, scan)
+            cursor = DeviceCursor(self._sources.finder, scan)
             while cursor.has_more:
                 self._sources.context.check()
                 positions, page = await cursor.next_page()
@@ -271,7 +268,8 @@ class _Batch:
     async def _scan(self, feeds: Sequence[_Feed], devices: Sequence[str], rows: Positions) -> None:
         """Add all points of some devices. `rows` has a row for each device, and a column for each feed."""
         names = frozenset(name for (name, _), _ in feeds)
-        cursor = DeviceCursor(self._finder, DeviceScan(devices, names, self._first, self._last, RowChoice.WITH_VALUES))
+        scan = DeviceScan(devices, names, self._first, self._last, RowChoice.WITH_VALUES)
+        cursor = DeviceCursor(self._sources.finder, scan)
         while cursor.has_more:
             positions, page = await cursor.next_page()
             self._add(page, feeds, rows[positions])

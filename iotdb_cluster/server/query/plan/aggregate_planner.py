@@ -84,7 +84,7 @@ class AggregatePlanner:
         if scope := next((each for each in bound.scopes if each.weighted), None):
             present = sources.node.now() if context.present is None else context.present
             within = range_of(scope, bound.times, has_windows=self.calendar is not None).until(present)
-            self._weighted = WeightedAggregator(sources, sources.finder, within, is_left_open=self._shows_last)
+            self._weighted = WeightedAggregator(sources, within, is_left_open=self._shows_last)
 
     def streams(self, scopes: Sequence[Scope], offset: int, limit: int | None) -> Iterator[tuple[Scope, RowStream]]:
         """The groups of each scope. With windows, `offset` and `limit` choose among those of all scopes."""

@@ -59,9 +59,10 @@ async def effects_of(statement: sql.SeriesChange, state: MetaState, finder: Cata
             return list(_of_deleted_series(dependants))
         case sql.SetDataType(pattern, data_type):
             effects = list(_of_widening(await find_dependants(state, finder, [pattern]), rules))
+            if data_type != DataType.DOUBLE.name:
+                return effects
             old_types = {series.data_type for series in (await finder.named([pattern]))[pattern]}
-            widens_floats = data_type == DataType.DOUBLE.name and DataType.FLOAT in old_types
-            return [_OF_FLOATS, *effects] if widens_floats else effects
+            return [_OF_FLOATS, *effects] if DataType.FLOAT in old_types else effects
         case _:
             assert_never(statement)
 
