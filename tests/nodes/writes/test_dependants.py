@@ -164,12 +164,13 @@ def test_a_float_that_becomes_a_double_asks_and_warns_with_an_example(root):
         ("avg(f)", "WHERE f != -999.9 GROUP BY(1d)", True),
         ("avg(g)", "WHERE NOT (21.1 < level) GROUP BY(1d)", True),
         ("avg(f)", "WHERE * IN (1, 0.1) GROUP BY(1d)", True),
-        ("avg(f)", "WHERE f + 999.9 != 0 GROUP BY(1d)", True),
         ("avg(f)", "WHERE f != 16777217 GROUP BY(1d)", True),
         ("avg(f)", "GROUP BY(1d) HAVING max_value(f) > 21.1", True),
         ("sum(CASE WHEN abs(f) BETWEEN 0 AND 0.1 THEN 1 END)", "GROUP BY(1d)", True),
         ("avg(f)", "WHERE f != -999.5 AND f > 3 AND g != -999.9 GROUP BY(1d) HAVING avg(f) > 21.1", False),
         ("avg(f * 0.1)", "WHERE CAST(f AS FLOAT) != -999.9 GROUP BY(1d)", False),
+        ("avg(f)", "WHERE f != NaN GROUP BY(1d)", False),
+        ("avg(f)", "WHERE f + 999.9 != 0 AND f * 0.1 > 2.1 GROUP BY(1d)", False),
     ],
 )
 def test_a_float_stays_while_a_query_compares_it_with_a_rounded_constant(root, request, item, clauses, is_refused):

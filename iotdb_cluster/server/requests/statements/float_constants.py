@@ -5,6 +5,7 @@ points, so `f != -999.9` would let the old error codes pass, and the query would
 """
 
 from collections.abc import Container, Iterator, Mapping
+from math import isnan
 from typing import NamedTuple, cast
 
 from iotdb_cluster.cluster.controllers.retention.dependants import Dependants
@@ -12,7 +13,7 @@ from iotdb_cluster.cluster.controllers.retention.pending_windows import statemen
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, kind_of_aggregate
 from iotdb_cluster.server.query.functions.constants import COMPARING, with_typed_constants
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
-from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, SqlType
+from iotdb_cluster.server.query.functions.sql_types import SqlType
 from iotdb_cluster.server.query.plan.scope_binder import patterns_below
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, parts_of, paths_in
@@ -52,12 +53,16 @@ def _rounded_constants(select: Query) -> Iterator[tuple[str, str]]:
     clauses = [each for each in (select.where, select.having, select.control) if each is not None]
     expressions = [*[item.expression for item in select.items], *clauses]
     comparisons = [call for each in expressions for call in _calls_in(each, COMPARING)]
-    # Arithmetic rounds its constants, too, as in `f + 999.9 != 0`.
-    calls = [call for each in comparisons for call in _calls_in(each, COMPARING | ARITHMETIC)]
-    for call in dict.fromkeys(calls):
+    for call in dict.fromkeys(comparisons):
         for path in dict.fromkeys(paths_in(call)):
             before, after = (_constants_of(call, path, kind) for kind in (DataType.FLOAT, DataType.DOUBLE))
-            yield from ((path, old.text) for old, new in zip(before, after, strict=True) if old.value != new.value)
+            yield from ((path, old.text) for old, new in zip(before, after, strict=True) if _differ(old, new))
+
+
+def _differ(old: Constant, new: Constant) -> bool:
+    """NaN is the same constant for both types, although it does not equal itself."""
+    is_nan = isinstance(old.value, float) and isnan(old.value)
+    return old.value != new.value and not is_nan
 
 
 def _calls_in(expression: Expression, names: Container[str]) -> list[Call]:
