@@ -6,6 +6,7 @@ The first tests rebuild public reports of other databases, with values of our ow
 import pytest
 
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.errors import RequestError
 from iotdb_cluster.server.query.scan.sources import Sources
 from tests.nodes.asking import rows
 
@@ -97,3 +98,35 @@ def test_a_constant_has_the_type_of_the_series_of_each_device(node, new_name):
             session.execute(f"INSERT INTO {db}.d{number}(timestamp, v, state) VALUES (1, {number}, {state})")
         found = rows(session, f"SELECT v FROM {db}.* WHERE state = 1 GROUP BY DEVICE")
         assert [0, 1] == [row[-1] for row in found]
+
+
+def test_a_large_integer_of_one_device_does_not_change_the_linear_fill_of_another(node, new_name):
+    db = new_name()
+    with Session([node.client_address], dialect="current") as session:
+        for device, last in (("a", 49), ("b", 49), ("c", 2**53 + 2)):
+            session.insert_rows([(f"{db}.{device}", 0, ["v"], [0]), (f"{db}.{device}", 49, ["v"], [last])])
+            session.insert_rows([(f"{db}.{device}", time, ["w"], [0]) for time in range(49)])
+        together = rows(session, f"SELECT v, w FROM {db}.* FILL(LINEAR) ALIGN BY DEVICE")
+        for number, device in enumerate("abc"):
+            alone = rows(session, f"SELECT v, w FROM {db}.{device} FILL(LINEAR) ALIGN BY DEVICE")
+            assert alone == together[50 * number : 50 * (number + 1)]
+
+
+def test_a_series_that_is_selected_only_in_another_device_ends_no_run(node, new_name):
+    db = new_name()
+    with Session([node.client_address], dialect="current") as session:
+        session.execute(f"INSERT INTO {db}.press(time, running) VALUES (1, true), (3, true)")
+        for device in ("press", *[f"oven{number}" for number in range(5)]):
+            session.execute(f"INSERT INTO {db}.{device}(time, heat) VALUES (2, 1.5)")
+        runs = "count_if(press.running, keep >= 2, 'ignoreNull'='false')"
+        assert [(1,)] == rows(session, f"SELECT {runs} FROM {db}")
+        assert 1 == rows(session, f"SELECT {runs}, stddev(oven*.heat) FROM {db}")[0][0]
+
+
+def test_a_remainder_by_zero_in_one_device_rounds_no_integer_of_another(node, new_name):
+    db = new_name()
+    with Session([node.client_address], dialect="current") as session:
+        for device, divisor in (("a", 5), ("b", 0), ("c", 5)):
+            session.insert_rows([(f"{db}.{device}", 1, ["v", "n"], [2**60 + 7, divisor])])
+        with pytest.raises(RequestError, match=r"\.a\.v.*: the result is DOUBLE"):
+            rows(session, f"SELECT v - v % n FROM {db}.* ALIGN BY DEVICE")

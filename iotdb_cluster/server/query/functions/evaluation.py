@@ -140,13 +140,21 @@ class Batch:
             return self._compared(name, call)
         arguments = [self.computed(each) for each in call.arguments]
         if name in ARITHMETIC or (name in _SIGNS and stored_type(call, self._kinds) is DataType.DOUBLE):
-            return _arithmetic(name, arguments)
+            return self._calculated(call, arguments)
         if scalar is not None:
             first = self._full(arguments[0])
             if name == "cast":
                 return cast(first, stored_type(call.arguments[0], self._kinds), stored_type(call, self._kinds))
             return scalar.run(call, first, *arguments[1:])
         return self._operation(call, arguments)
+
+    def _calculated(self, call: Call, numbers: list[Array]) -> Array:
+        found = _arithmetic(call.name, numbers)
+        has_several_devices = self._ends is not None and len(self._ends) > 1
+        if has_several_devices and _is_of_integers(call.name, numbers) and not pa.types.is_integer(found.type):
+            # A row of one device would round those of all others. After the refusal, that device is computed alone.
+            raise ExpressionRefused(f"{text_of(call)[:200]}: a row has no whole number as its result")
+        return found
 
     def _operation(self, call: Call, arguments: list[Array]) -> Array:
         first = arguments[0]
@@ -255,7 +263,7 @@ def _arithmetic(name: str, numbers: list[Array]) -> Array:
     """
     operator = _remainder if name == "%" else _OPERATORS[name]
     decimal = operator(*map(as_double, numbers))
-    if name == "/" or not all(pa.types.is_integer(each.type) for each in numbers):
+    if not _is_of_integers(name, numbers):
         return decimal
     whole = operator(*[pc.cast(each, pa.int64()) for each in numbers])
     # An overflow changes the whole number by 2^64 or more. The remainder of a division by zero is NaN.
@@ -263,6 +271,11 @@ def _arithmetic(name: str, numbers: list[Array]) -> Array:
     if pc.all(is_exact, min_count=0).as_py():
         return whole
     return pc.if_else(is_exact, as_double(whole), decimal)
+
+
+def _is_of_integers(name: str, numbers: list[Array]) -> bool:
+    """True if an operator gives whole numbers, unless it overflows or divides by zero."""
+    return name != "/" and all(pa.types.is_integer(each.type) for each in numbers)
 
 
 def _is_rounded(numbers: Array) -> bool:

@@ -179,15 +179,22 @@ def _fill_linear(column: Column, times: Times, before: Points | None, after: Poi
     first, last = values[earlier], values[later]
     length, part = distances(at[earlier], at[later]), distances(at[earlier], times[gaps])
     filled, valid = column.values.copy(), column.valid.copy()
-    if values.dtype == np.int64 and np.abs(values.astype(np.float64)).max() >= EXACT_IN_DOUBLE:
-        length, first, last = length.astype(object), first.astype(object), last.astype(object)
-        scaled = first * length + (last - first) * part.astype(object)
-        filled[gaps] = np.where(scaled < 0, -(-scaled // length), scaled // length)
-    else:
-        with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid values
-            filled[gaps] = first + subtract(last, first) * (part / length)
+    with np.errstate(over="ignore", invalid="ignore"):  # infinity and NaN are valid values
+        filled[gaps] = first + subtract(last, first) * (part / length)
+    if values.dtype == np.int64:
+        # The two ways round differently. So only the ends of a gap decide, and no other rows of the batch.
+        is_large = np.abs(values.astype(np.float64)) >= EXACT_IN_DOUBLE
+        exact = is_large[earlier] | is_large[later]
+        filled[gaps[exact]] = _exact_line(first[exact], last[exact], part[exact], length[exact])
     valid[gaps] = True
     return Column(filled, None if valid.all() else valid)
+
+
+def _exact_line(first: Values, last: Values, part: Values, length: Values) -> Values:
+    """The integers at `part / length` of the way from `first` to `last`, rounded towards 0."""
+    first, last, part, length = (numbers.astype(object) for numbers in (first, last, part, length))
+    scaled = first * length + (last - first) * part
+    return np.where(scaled < 0, -(-scaled // length), scaled // length)
 
 
 def _fill_dates(column: Column, times: Times, before: Points | None, after: Points | None) -> Column:

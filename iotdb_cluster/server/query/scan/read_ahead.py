@@ -35,7 +35,7 @@ class ReadAhead:
         """The reads before this one are ready, were taken, or will be done alone."""
 
     def open(self, number: int, first: int, last: int) -> RowStream:
-        """The rows of a read between two times. Some of them may have no value."""
+        """The rows of a read between two times."""
         types = tuple([data_type for _, data_type in self._reads[number].columns])
         if not number:
             self._done = 0
@@ -58,7 +58,9 @@ class ReadAhead:
         whole = await read_whole_devices(self._finder, list(offered), [scan], np.zeros(len(offered), np.int64))
         for places, page in whole.pages:
             for in_page, place in enumerate((number + places).tolist()):
-                self._ready[place] = rows_in(page, np.array([in_page]), self._reads[place].columns).rows
+                rows = rows_in(page, np.array([in_page]), self._reads[place].columns)
+                # The scan also has the rows of measurements that only other devices need.
+                self._ready[place] = rows.where(rows.rows.has_value()).rows
         self._offers.note(whole.device_count, whole.share)
         self._done = number + (whole.device_count or self._offers.skip())
         return empty_rows(())
