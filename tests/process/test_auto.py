@@ -84,9 +84,7 @@ def applied_by_group(machine):
 
 def a_node_returns_behind_a_slow_link(site, log_keep_mb):
     first, second, late = machines = site.machines(3)
-    # The link is too slow for appends of the default size (docs/guarantees.md, "Progress").
-    sizes = {"append_max_bytes": 500_000, "log_keep_mb": int(log_keep_mb), "memtable_limit_mb": 4}
-    site.init(machines, http_probe_port=PROBE_PORT, **sizes)
+    site.init(machines, http_probe_port=PROBE_PORT, log_keep_mb=int(log_keep_mb), memtable_limit_mb=4)
     for machine in machines:
         start(machine)
     wait_until_ready(*machines)

@@ -5,6 +5,10 @@ from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat
 from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex
 
+APPEND_SHARE_MIN = 1 / 256
+APPEND_SHARE_GROWTH = 1.125
+"""About six appends succeed before their size is back at the one that has failed."""
+
 
 @value
 class InflightCall:
@@ -21,6 +25,7 @@ class PeerRecord:
     acknowledged: LogIndex
     has_regressed: bool
     has_diverged: bool
+    append_share: float
 
 
 class Progress:
@@ -35,6 +40,7 @@ class Progress:
         "acked_round",
         "acknowledged_before",
         "append_sent_ms",
+        "append_share",
         "appends",
         "catch_up_started_ms",
         "catch_up_target",
@@ -69,6 +75,8 @@ class Progress:
         self.match_index: LogIndex = 0
         self.appends: list[InflightCall] = []
         self.append_sent_ms = 0
+        self.append_share = 1.0
+        """The part of `append_max_bytes` that the next append may have. Safety never depends on it."""
         self.heartbeat: InflightCall | None = None
         self.heartbeat_sent_ms = 0
         self.is_probing = True
@@ -132,6 +140,8 @@ class Progress:
         self.is_probing = False
         self.is_sure = True
         self._backoff = 1
+        if self.append_share < 1:
+            self.append_share = min(1.0, self.append_share * APPEND_SHARE_GROWTH)
         self.next_index = max(self.next_index, index + 1)
         if index <= self.match_index:
             return False
@@ -189,6 +199,10 @@ class Progress:
         self.retry_at_ms = now_ms + pause_ms
         if message is not None:
             self.next_index = max(self.match_index, min(self.next_index - 1, message.prev.index)) + 1
+
+    def shrink_appends(self) -> None:
+        """An append got no answer. The link may be too slow to carry one of that size before its timeout."""
+        self.append_share = max(APPEND_SHARE_MIN, self.append_share / 2)
 
     def require_check(self) -> None:
         self.is_checked = False

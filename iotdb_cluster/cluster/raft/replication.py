@@ -77,6 +77,7 @@ class Leadership:
             if record is None:
                 continue
             progress.has_diverged = record.has_diverged
+            progress.append_share = record.append_share
             if self._must_have(peer, progress, record.acknowledged):
                 progress.acknowledged_before = record.acknowledged
                 progress.has_regressed = record.has_regressed
@@ -337,6 +338,7 @@ class Leadership:
             return
         if isinstance(message, AppendRequest) and progress.take_append(message) is not None:
             progress.note_append_failed(message, self._state.now_ms, self._state.settings.heartbeat_interval_ms)
+            progress.shrink_appends()
             for other in self.progress.values():
                 other.spare_until_ms = None  # the next quorum may need it
         elif isinstance(message, Heartbeat) and progress.take_heartbeat(message) is not None:
@@ -493,6 +495,7 @@ class Leadership:
                     min(max(progress.match_index, progress.acknowledged_before), state.commit_index),
                     progress.has_regressed,
                     progress.has_diverged,
+                    progress.append_share,
                 )
                 for peer, progress in self.progress.items()
             }

@@ -15,6 +15,9 @@ from iotdb_cluster.types.identity import LogIndex, NodeId
 SPARE_MAX_BYTES = 64 * 1024
 """The most that is collected for a spare voter. Larger calls gain nothing from waiting."""
 
+_Requests = dict[tuple[LogIndex, LogIndex, float], AppendRequest]
+"""The appends of one step, by their first index, their last allowed index, and `Progress.append_share`."""
+
 
 class Sender:
     """Sends the calls of a leader during one term. It delays those for which nobody waits."""
@@ -58,7 +61,7 @@ class Sender:
     def send_what_is_due(self, next_beat_ms: int) -> None:
         """Emit all calls that are due. `next_beat_ms` is the time of the next regular heartbeats."""
         heartbeat: Heartbeat | None = None
-        requests: dict[tuple[LogIndex, LogIndex], AppendRequest] = {}
+        requests: _Requests = {}
         self.next_delayed_ms = next_beat_ms
         interval_ms = self._state.settings.commit_heartbeat_interval_ms
         for peer, progress in self._progress.items():
@@ -110,9 +113,7 @@ class Sender:
         """Learners get committed entries only: if their logs outran the voters', they could block elections."""
         return self._state.log.last_index if self._is_voter(peer) else self._state.commit_index
 
-    def _send_appends(
-        self, peer: NodeId, progress: Progress, requests: dict[tuple[LogIndex, LogIndex], AppendRequest]
-    ) -> None:
+    def _send_appends(self, peer: NodeId, progress: Progress, requests: _Requests) -> None:
         """Emit the appends that are due for a peer. Peers that need the same entries share a request of `requests`."""
         settings, log = self._state.settings, self._state.log
         sendable = self.sendable(peer)
@@ -122,15 +123,16 @@ class Sender:
                 self._state.emit(SendSnapshot(peer, log.snapshot.index))
                 return
             last = sendable if progress.is_sure else progress.next_index
-            request = requests.get((progress.next_index, last))
+            key = progress.next_index, last, progress.append_share
+            request = requests.get(key)
             if request is None:
                 entries = log.entries_within(
                     progress.next_index,
                     last,
-                    max_bytes=settings.append_max_bytes,
+                    max_bytes=int(settings.append_max_bytes * progress.append_share),
                     max_entries=settings.append_max_entries,
                 )
                 request = AppendRequest(self._state.term, log.id_at(progress.next_index - 1), entries)
-                requests[progress.next_index, last] = request
+                requests[key] = request
             progress.append_sent(request, self._state.now_ms)
             self._state.emit(Send(peer, request))

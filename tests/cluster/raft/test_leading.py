@@ -161,6 +161,71 @@ def test_a_failed_append_is_sent_again_after_the_next_heartbeat_that_is_answered
     assert ["a"] == group.texts(2)
 
 
+def with_backlog(group: Group) -> Group:
+    """Give the leader 200 entries, of which one full append takes 16."""
+    group.step(1, Propose("w", put(*["x" * 967] * 200)))
+    return group
+
+
+def appends_over_link(group: Group, peer: int, carried_count: int, tries: int = 200) -> list[int]:
+    """Lose each append with more entries than the link carries. Returns the number of entries in each append."""
+    counts: list[int] = []
+    while group[peer].last_id != group[1].last_id and len(counts) < tries:
+        if not group.under_way(1, peer, AppendRequest):
+            group.wait(group.settings.heartbeat_interval_ms, 1)
+            group.deliver(1, peer, Heartbeat)
+            continue
+        (call,) = group.under_way(1, peer, AppendRequest)
+        counts.append(len(call.message.entries))  # type: ignore[union-attr]
+        if counts[-1] > carried_count:
+            group.lose(1, peer, AppendRequest)
+        else:
+            group.deliver(1, peer, AppendRequest)
+    return counts
+
+
+def test_a_peer_behind_a_slow_link_catches_up_with_smaller_appends() -> None:
+    group = with_backlog(led(1, 2, 3, append_max_bytes=16_000))
+    assert [16, 8, 4] == appends_over_link(group, 3, carried_count=5)[:3]
+    assert group[1].last_id == group[3].last_id
+
+
+def test_appends_grow_again_after_a_failure_and_other_peers_keep_full_ones() -> None:
+    group = with_backlog(led(1, 2, 3, append_max_bytes=16_000))
+    group.lose(1, 3, AppendRequest)
+    assert [8, 9, 10, 11, 12, 14, 16, 16] == appends_over_link(group, 3, carried_count=16)[:8]
+    assert {16, 8} == set(appends_over_link(group, 2, carried_count=16))
+
+
+def test_peers_that_need_the_same_entries_each_get_an_append_of_their_size() -> None:
+    group = led(1, 2, 3, append_max_bytes=16_000)
+    group.propose(1, "a")
+    group.lose(1, 3, AppendRequest)
+    group.beat(1)
+    group.beat(1)
+    with_backlog(group)
+    calls = [call for peer in (2, 3) for call in group.under_way(1, peer, AppendRequest)]
+    assert [16, 9] == [len(call.message.entries) for call in calls]  # type: ignore[union-attr]
+
+
+def test_a_leader_that_is_elected_again_goes_on_with_smaller_appends() -> None:
+    """If the majority needs the slow peer, the leader steps down after a few failed appends."""
+    group = Group(1, 2, 3, append_max_bytes=16_000)
+    for number in (1, 2, 3):
+        group[number].begin_log_checks()
+    group.elect(1)
+    group.beat(1)
+    assert [16, 8] == appends_over_link(with_backlog(group), 3, carried_count=5, tries=2)
+    group.crash(2)
+    group.wait(group.settings.leader_stall_timeout_ms, 1)
+    assert not group[1].is_leader
+    group.settle(1)
+    group.forget()
+    group.elect(1)
+    appends = [send.message for send in sent(group.members[1].effects, AppendRequest) if send.to == 3]
+    assert 4 == len(next(each.entries for each in appends if len(each.entries) > 1))
+
+
 # ---- where the logs meet ----
 
 
