@@ -33,13 +33,12 @@ def as_yaml(chosen: Mapping[str, object] | None = None, *, has_default_zone: boo
             lines += _entry(item, chosen[item.name])
             if item.name == "time_zone" and has_default_zone:
                 lines.insert(-1, init_mark(str(chosen[item.name])))
-    if chosen:
-        lines.append("\n\n# ==== All other settings, with their defaults. Remove the '#' in front of one to change it.")
+    lines.append("\n\n# ==== All other settings, with their defaults. Remove the '#' in front of one to change it.")
     for section in Section:
         lines.append(f"\n# ---- {section.value}")
         for item in fields(Settings):
             if item.metadata["section"] is section and item.name not in chosen:
-                lines += _entry(item, item.default, "#" if chosen else "")
+                lines += _entry(item, item.default, "#")
     return "\n".join(lines) + "\n"
 
 
