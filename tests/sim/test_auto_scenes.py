@@ -299,6 +299,36 @@ def test_a_removed_node_stays_out_at_every_start_until_a_person_lets_it_join():
     scene.check_everything()
 
 
+def interrupt_rejoin(node):
+    """Leave the directory as a crash does after the log has moved. Returns the new place, and the files for it."""
+    aside = f"left-{me(node).identifier}/"
+    node.crash(power_loss=False)
+    files = {path: node.disk.read(path) for path in node.disk.files() if path.startswith(("identity", "raft", "data"))}
+    node.disk.rename("raft", f"{aside}raft")
+    return aside, files
+
+
+def test_a_removed_node_completes_a_rejoin_that_a_crash_has_interrupted():
+    scene = AutoScene(4).filled()
+    node = scene.nodes[3]
+    old = scene.remove_running(node)
+    aside, files = interrupt_rejoin(node)
+    node.start()
+    assert me(node) != old
+    assert files == contents(node.disk, aside)
+    until_ready(scene, node)
+
+
+def test_a_member_starts_no_new_log_beside_a_rejoin_that_a_crash_has_interrupted():
+    """The next `rejoin` would move that log and the data to a second directory."""
+    node = AutoScene().filled().nodes[0]
+    node.may_be_refused = True
+    interrupt_rejoin(node)
+    node.start()
+    assert not node.disk.exists("raft")
+    assert "run that command again" in node.refusal
+
+
 @pytest.mark.long
 def test_the_only_seed_node_joins_again_through_the_members_that_it_knew():
     """Nobody calls it any more, so with an empty directory it would bootstrap a second cluster."""

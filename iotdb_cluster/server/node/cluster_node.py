@@ -83,7 +83,7 @@ from iotdb_cluster.server.services.peers.calls import PeerCalls
 from iotdb_cluster.server.services.peers.fragments import RemoteFragments
 from iotdb_cluster.server.services.peers.raft import ClusterPorts
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.storage.logstore.earlier_node import set_node_aside
+from iotdb_cluster.storage.logstore.earlier_node import is_partly_aside, set_node_aside
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.storage.partition.roster import Roster
@@ -338,9 +338,18 @@ class ClusterNode:
         if identity.cluster_id is not None:
             self._check_address(identity.address, address)
         if self._options.is_auto and identity.tombstone is not None and identity.unfit is None:
-            self._stay_out()
+            if is_partly_aside(self.context.disk, identity.identifier):
+                self._set_aside()
+                self._open(joins=joins)
+            else:
+                self._stay_out()
             return
         self._identity.check_may_start()
+        if is_partly_aside(self.context.disk, identity.identifier):
+            raise StartRefused(
+                f"'iotdb-cluster rejoin' or 'replace' has moved only a part of the files of node {identity.identifier} "
+                f"to left-{identity.identifier} in {local.data_dir}: run that command again"
+            )
         manifests = read_manifests(self.context.disk)
         if joins:
             identity = self._identity.join()
@@ -504,9 +513,12 @@ class ClusterNode:
     def close(self) -> None:
         self.context.runtime.journal.close()
         if self._rejoins:
-            successor = Identity(self._new_identifier(IDENTIFIERS), self.identity.address, joins=True)
-            aside = set_node_aside(self.context.disk, self.identity.identifier, successor)
-            log.info("earlier_node_set_aside", directory=aside)
+            self._set_aside()
+
+    def _set_aside(self) -> None:
+        successor = Identity(self._new_identifier(IDENTIFIERS), self.identity.address, joins=True)
+        aside = set_node_aside(self.context.disk, self.identity.identifier, successor)
+        log.info("earlier_node_set_aside", directory=aside)
 
     def _check_address(self, known: LocalAddress, given: LocalAddress) -> None:
         if (known.ip, known.meta_port, known.data_port) != (given.ip, given.meta_port, given.data_port):

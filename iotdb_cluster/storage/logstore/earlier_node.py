@@ -1,6 +1,6 @@
 """Gives a directory to a new node, and keeps the files of the earlier one in a subdirectory. Nothing is deleted."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import count
 
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, encode_identity
@@ -10,13 +10,18 @@ from iotdb_cluster.types.identity import NodeId
 OWN_DIRECTORIES = ("raft", "data", "repair", "damaged")
 """They belong to the identity of a node, unlike its configuration and its logs.
 
-The log moves first. After a crash, the earlier node then refuses to start, and cannot take part without its data.
+The log moves first. After a crash, the earlier node then cannot take part without its data.
 """
 OWN_FILES = (IDENTITY_FILE, *OWN_DIRECTORIES)
 
 
 def has_files_of_node(disk: Disk) -> bool:
     return any(map(disk.exists, OWN_FILES))
+
+
+def is_partly_aside(disk: Disk, identifier: NodeId) -> bool:
+    """True if a crash has interrupted `set_node_aside`. A new log would send the rest to a second directory."""
+    return not disk.exists("raft") and disk.exists(next(_names(identifier)))
 
 
 def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> str:
@@ -26,9 +31,7 @@ def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> s
     """
     assert successor.joins, "a new cluster at the address of a member would be a second one"
     present = [name for name in OWN_DIRECTORIES if disk.exists(name)]
-    aside = next(
-        each for each in _names(earlier) if not any(disk.exists(f"{each}/{name}") for name in (IDENTITY_FILE, *present))
-    )
+    aside = _destination(disk, earlier, present)
     for name in present:
         disk.rename(name, f"{aside}/{name}")
     has_identity = disk.exists(IDENTITY_FILE)
@@ -39,6 +42,18 @@ def set_node_aside(disk: Disk, earlier: NodeId | None, successor: Identity) -> s
         disk.rename(IDENTITY_FILE, f"{aside}/{IDENTITY_FILE}")
     disk.write_durably(IDENTITY_FILE, encode_identity(successor))
     return aside
+
+
+def _destination(disk: Disk, earlier: NodeId | None, present: Sequence[str]) -> str:
+    """The first subdirectory in which no file would be replaced, or the one that has all files already."""
+    names = _names(earlier)
+    previous, aside = None, next(names)
+    while any(disk.exists(f"{aside}/{name}") for name in (IDENTITY_FILE, *present)):
+        previous, aside = aside, next(names)
+    if previous is None or present or disk.exists(aside) or not disk.exists(IDENTITY_FILE):
+        return aside
+    is_copied = disk.read(f"{previous}/{IDENTITY_FILE}") == disk.read(IDENTITY_FILE)
+    return previous if is_copied else aside
 
 
 def _names(earlier: NodeId | None) -> Iterator[str]:

@@ -33,6 +33,14 @@ def test_the_files_of_each_earlier_node_get_a_directory_of_their_own(tmp_path):
         assert (SUCCESSOR, False, False) == (IdentityStore(disk).load(), disk.exists("raft"), disk.exists("data"))
 
 
+def test_another_identity_never_replaces_the_one_that_was_kept():
+    disk = fill(SimDisk(Random(0)))
+    set_node_aside(disk, 7, SUCCESSOR)
+    disk.write_durably("identity", encode_identity(Identity(7, ADDRESS)))
+    assert "left-7-1" == set_node_aside(disk, 7, SUCCESSOR)
+    assert FILES == kept_in(disk, "left-7")
+
+
 def test_a_power_cut_at_any_step_loses_no_file_and_never_leaves_a_directory_that_looks_new():
     for step in count(1):
         disk = fill(SimDisk(Random(step)))
@@ -45,6 +53,6 @@ def test_a_power_cut_at_any_step_loses_no_file_and_never_leaves_a_directory_that
         assert identity in (EARLIER, SUCCESSOR)
         assert disk.exists("data") or not disk.exists("raft")
         if identity == EARLIER:
-            set_node_aside(disk, 7, SUCCESSOR)
+            assert "left-7" == set_node_aside(disk, 7, SUCCESSOR)
         assert FILES == kept_in(disk, "left-7")
     assert step > 10
