@@ -13,6 +13,7 @@ import pytest
 
 from iotdb_cluster.apps.standard_sql.engine import Engine, Limits, Parameter, Rows, parse
 from iotdb_cluster.apps.standard_sql.errors import PgError
+from iotdb_cluster.client.calls.device_calls import DeviceBlock
 from iotdb_cluster.client.internal_session import InternalSession
 from tests.nodes.rig import RunningNode
 
@@ -41,6 +42,19 @@ class Database:
 
     def columns(self, table: str) -> dict[str, str]:
         return {field.name: str(field.type) for field in self.engine.find_table(None, table).schema}
+
+    def record_blocks(self) -> list[DeviceBlock]:
+        """From now on, the returned list gets each block that the nodes send to this session."""
+        query_devices = self.session.query_devices
+        blocks = []
+
+        def recorded(request):
+            for block in query_devices(request):
+                blocks.append(block)
+                yield block
+
+        self.session.query_devices = recorded
+        return blocks
 
     def error(self, sql: str) -> PgError:
         with pytest.raises(PgError) as raised:

@@ -273,15 +273,7 @@ def test_few_rows_travel_for_a_small_answer(database, monkeypatch, sql, most_row
     rows = pa.table({"time": range(0, 1_000 * HOUR, HOUR), "v": range(1_000)})
     for name in "ab":
         database.session.insert_tablet(f"root.{database.name}.m.{name}", rows)
-    query_devices = database.session.query_devices
-    blocks = []
-
-    def recorded(request):
-        for block in query_devices(request):
-            blocks.append(block)
-            yield block
-
-    monkeypatch.setattr(database.session, "query_devices", recorded)
+    blocks = database.record_blocks()
     monkeypatch.setattr(limits, "SAMPLE_ROWS", (4, 20))
     assert database.rows(sql)
     assert 0 < sum(map(len, blocks)) <= most_rows

@@ -157,19 +157,11 @@ def test_a_partner_keeps_the_rows_by_which_the_scan_was_bounded(database):
         assert [(at("1970-01-01 00:00:01"), 1)] == read(rows)
 
 
-def test_the_newest_rows_of_a_silent_device_need_no_history_of_the_others(database, monkeypatch):
+def test_the_newest_rows_of_a_silent_device_need_no_history_of_the_others(database):
     for name, first in (("a", 0), ("b", 0), ("silent", -5_000)):
         rows = pa.table({"time": range(first, first + 1_000), "v": range(1_000)})
         database.session.insert_tablet(f"root.{database.name}.m.{name}", rows)
-    query_devices = database.session.query_devices
-    blocks = []
-
-    def recorded(request):
-        for block in query_devices(request):
-            blocks.append(block)
-            yield block
-
-    monkeypatch.setattr(database.session, "query_devices", recorded)
+    blocks = database.record_blocks()
     numbered = "SELECT v, row_number() OVER (PARTITION BY device ORDER BY time DESC) AS n FROM m"
     assert [(998,)] * 3 + [(999,)] * 3 == database.rows(f"SELECT v FROM ({numbered}) z WHERE n < 3 ORDER BY 1")
     assert sum(map(len, blocks)) < 50
