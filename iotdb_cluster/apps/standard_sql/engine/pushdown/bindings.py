@@ -251,6 +251,11 @@ def has_confusable_aliases(tree: exp.Expr) -> bool:
     return any(len(spellings[alias.name.lower()]) > 1 for alias in aliases)
 
 
+def has_chained_calls(tree: exp.Expr) -> bool:
+    """True for DuckDB's `flow.round(1)`. sqlglot takes `flow` for a schema, so no rule would see that column."""
+    return any(isinstance(dot.expression, exp.Func) for dot in tree.find_all(exp.Dot))
+
+
 class _Scope(NamedTuple):
     select: exp.Select
     clause: exp.Expr

@@ -226,6 +226,9 @@ def _passed_values(
     inner = bindings.outputs(select) or []
     if len(outer) != len(inner) or (is_part and not all(each.has_known_position for each in outer + inner)):
         return lambda name: None
+    if is_part and use.find(exp.Collate) is not None:
+        # The collation of one part applies to the rows of all parts.
+        return lambda name: None
     groups = [[_value_in(relation, Output("", key), bindings) for key in keys] for keys in _groups_of_rows(select)]
 
     def value_of(name: str) -> exp.Expr | None:

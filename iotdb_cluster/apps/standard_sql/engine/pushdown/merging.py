@@ -41,6 +41,7 @@ _COPIED_NODES_MAX_COUNT = 60
 """Each further use of a computed column gets a copy of its expression. Nested subqueries would multiply them."""
 
 _WITHOUT_NAMES = (exp.Columns, exp.PositionalColumn, exp.Pivot, exp.Lambda, exp.Comprehension)
+_AGGREGATES = (exp.AggFunc, exp.Filter, exp.WithinGroup, exp.List)
 
 
 class _Use(NamedTuple):
@@ -207,7 +208,7 @@ class _Merge:
             # DuckDB finds a grouped column in a subquery, but no grouped expression. And an aggregate belongs to the
             # query of its columns.
             is_nested = column.parent_select is not self._outer
-            if is_nested and (self._outer.args.get("group") or column.find_ancestor(exp.AggFunc, exp.Filter)):
+            if is_nested and (self._outer.args.get("group") or _aggregate_around(column) is not None):
                 return False
             if item.find(exp.Column) is None and self._is_aggregated_with_outer_columns(column):
                 return False
@@ -218,8 +219,8 @@ class _Merge:
 
     def _is_aggregated_with_outer_columns(self, column: exp.Column) -> bool:
         """With a constant in place of the column, that aggregate would pass to a query around this one."""
-        aggregate = column.find_ancestor(exp.AggFunc, exp.Filter, exp.Select)
-        if aggregate is None or isinstance(aggregate, exp.Select):
+        aggregate = _aggregate_around(column)
+        if aggregate is None or aggregate.parent_select is not column.parent_select:
             return False
         whole = aggregate.parent if isinstance(aggregate.parent, exp.Filter) else aggregate
         relations = [self._bindings.relation_of(each) for each in whole.find_all(exp.Column)]
@@ -264,6 +265,16 @@ class _Merge:
 def _joins_by_name(select: exp.Select) -> bool:
     """USING and NATURAL depend on the names of the columns, and ASOF on which rows it gets."""
     return any(join.method or using_names(join) for join in joins_of(select))
+
+
+def _aggregate_around(column: exp.Column) -> exp.Expr | None:
+    """The nearest one, also in an outer query. A function that sqlglot does not know may be an aggregate."""
+    node = column.parent
+    while node is not None:
+        if isinstance(node, _AGGREGATES) or (isinstance(node, exp.Anonymous) and not is_repeatable(node)):
+            return node
+        node = node.parent
+    return None
 
 
 def _can_rename(relation: exp.Expr) -> bool:

@@ -82,7 +82,7 @@ def _of_row_number(use: TableUse) -> _Choice | None:
     if not has_only(window, "this", "partition_by", "order", "over") or not window.args.get("order"):
         return None
     count = _greatest_number(window, use)
-    if not count:
+    if count is None or count < 1:
         return None
     keys = [(without_parentheses(key.this), bool(key.args.get("desc"))) for key in window.args["order"].expressions]
     return _Choice(window.args.get("partition_by") or [], keys, count)

@@ -39,7 +39,20 @@ def replace_subqueries(tree: exp.Expr, bindings: Bindings, runner: Runner) -> No
 
 def _values_of(node: exp.Subquery, most: int, bindings: Bindings, runner: Runner) -> list[exp.Expr] | None:
     rows = run_first(node.this.copy(), node, most, runner) if bindings.is_self_contained(node) else None
-    return None if rows is None else constants_of(rows)
+    return None if rows is None or _mixes_real_and_integer(node, rows.schema, bindings) else constants_of(rows)
+
+
+def _mixes_real_and_integer(node: exp.Subquery, result: pa.Schema, bindings: Bindings) -> bool:
+    """Beside a subquery, these two are compared as doubles. Beside a constant, the integer would be rounded."""
+    condition = node.find_ancestor(exp.In, *_COMPARISONS)
+    assert condition is not None
+    kinds = list(result.types)
+    for column in condition.find_all(exp.Column):
+        relation = bindings.relation_of(column) if column.parent_select is condition.parent_select else None
+        table = None if relation is None else bindings.table_of(relation)
+        if table is not None:
+            kinds.append(table.schema.field(table.column_named(column.name)).type)
+    return pa.float32() in kinds and any(map(pa.types.is_integer, kinds))
 
 
 def _is_compared(node: exp.Subquery) -> bool:

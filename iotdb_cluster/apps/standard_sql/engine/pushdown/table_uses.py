@@ -77,8 +77,18 @@ class TableUse:
 
     def depends_only_on_device(self, part: exp.Expr) -> bool:
         """True if a part of the SELECT has the same value for all rows of a device."""
+        items = self._items_named_in(part)
+        return all(map(self._names_only_keys, [part, *items])) and not any(map(self._items_named_in, items))
+
+    def _names_only_keys(self, part: exp.Expr) -> bool:
         columns = self.columns_in(part)
         return columns is not None and all(name in self.table.keys for _, name in columns)
+
+    def _items_named_in(self, part: exp.Expr) -> list[exp.Expr]:
+        """The selected expressions whose aliases a part may use. DuckDB allows that in WHERE and in any expression."""
+        columns = [each for each in part.find_all(exp.Column) if self.bindings.relation_of(each) is None]
+        names = {each.name.lower() for each in columns}
+        return [item.unalias() for item in self.select.expressions if item.alias.lower() in names]
 
     def joined_by_name(self) -> list[str]:
         """The columns that USING may compare."""
