@@ -85,6 +85,8 @@ class Machine:
         self.data = directory / "node"
         self.host = host
         self.meta_port, self.data_port, self.client_port = ports or free_ports(host, 3)
+        self.http_port = 0
+        """If a test sets a port, each later start runs the gateway."""
         self.process = None
         directory.mkdir(parents=True)
 
@@ -92,23 +94,23 @@ class Machine:
     def address(self):
         return f"{self.host}:{self.client_port}"
 
-    def start(self, release, seeds, *, joins=False, **settings):
+    def start(self, release, seeds, *, joins=False, is_auto=False, **settings):
+        settings.setdefault("replica_num", min(3, len(seeds)))
         settings |= {
             "local_ip": self.host,
             "local_meta_port": self.meta_port,
             "local_data_port": self.data_port,
             "local_client_port": self.client_port,
             "seed_nodes": ",".join(f"{seed.host}:{seed.meta_port}:{seed.data_port}" for seed in seeds),
-            "replica_num": min(3, len(seeds)),
             "data_dir": str(self.data),
             "disk_reserve_mb": 16,
             "ttl_check_interval_ms": 1_000,
         }
         if release.format > 1:
-            settings |= {"rpc_port": 0, "http_port": 0}
+            settings |= {"rpc_port": 0, "http_port": self.http_port}
         (self.directory / "iotdb-cluster.yaml").write_text(json.dumps(settings))
         with (self.directory / "output.txt").open("a") as output:
-            mode = "-a" if joins else "-s"
+            mode = "--auto" if is_auto else "-a" if joins else "-s"
             self.process = release.python(
                 "-m", "iotdb_cluster", mode, "-c", self.directory, stdout=output, stderr=output
             )
@@ -135,7 +137,7 @@ def wait_until_changed(machines):
     wait_for(lambda: _are_the_members([machine.report() for machine in machines]), "the change has ended", 180)
 
 
-def wait_until_settled(machines):
+def wait_until_settled(machines, replicas=3):
     """Wait until these are the members, nothing changes, and each replica has applied its log."""
 
     def is_settled():
@@ -144,7 +146,7 @@ def wait_until_settled(machines):
             return False
         groups = [group for each in reports for group in each.groups]
         is_led = all(group.leader is not None and group.last_applied == group.last_index for group in groups)
-        return is_led and len(groups) == len(machines) * (1 + min(3, len(machines)))
+        return is_led and len(groups) == len(machines) * (1 + min(replicas, len(machines)))
 
     wait_for(is_settled, "the cluster has settled", 180)
 

@@ -1,24 +1,25 @@
-"""Pipes between the real release 0.5.0 and this one, with the senders of both."""
+"""Pipes between the real releases 0.5.0 or 0.6.0 and this one, with the senders of both."""
 
 import subprocess
 from contextlib import ExitStack
 
 import pytest
 
-from iotdb_cluster.types.formats import FORMAT_6, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, NEWEST_FORMAT
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
 from tests.process.conftest import wait_for
 from tests.sim.cluster.two_sites import saved_points
 from tests.upgrade.releases import PROJECT, Machine, Release, kill_all, wait_until_settled
+from tests.upgrade.sparse_writes import points_of, send_records, sparse_rows
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
 THIS = Release(PROJECT, NEWEST_FORMAT)
 
 
-@pytest.fixture(scope="module")
-def old(tmp_path_factory):
-    return Release.unpacked(FORMAT_6, tmp_path_factory.mktemp("release"))
+@pytest.fixture(scope="module", params=[FORMAT_6, FORMAT_7])
+def old(request, tmp_path_factory):
+    return Release.unpacked(request.param, tmp_path_factory.mktemp("release"))
 
 
 def start(machine, release):
@@ -45,7 +46,11 @@ def test_the_senders_of_both_releases_take_turns_before_and_after_the_upgrade(ol
         for time, release in enumerate((old, THIS, old), first):
             edge.put("press.bar", [time, 100], time + 0.5)
             edge.delete("press.bar", time - 1, time - 1)
+            rows = sparse_rows(1_000 * time)
+            assert send_records(machines[SOURCE], SOURCE, rows)
+            edge.delete("mixer.a.*", 1_000 * (time - 1), 1_000 * time - 1)
             send(release, "--once", 0)
+            assert points_of(rows).items() <= edge.content().items()
             assert edge.content() == centre.content()
         for release in (old, THIS):
             send(release, "--verify", 0)
@@ -71,7 +76,10 @@ def test_the_senders_of_both_releases_take_turns_before_and_after_the_upgrade(ol
         start(machines[old_side], THIS)
         assert "--overwrite" in send(THIS, "--repair", 1)
         assert "rpm" in centre.rows(f"SHOW TIMESERIES {TARGET}.pump.rpm")[0]["Tags"]
-        assert "upgrade the sender" in send(old, "--once", 2)
+        if old.format == FORMAT_6:
+            assert "upgrade the sender" in send(old, "--once", 2)
+        else:
+            assert "--overwrite" in send(old, "--repair", 1)
         assert "with another value" in send(old, "--verify", 1)
         assert edge.content() | {("pump.rpm", 5_000): 20.5} == centre.content()
 

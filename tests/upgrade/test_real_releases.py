@@ -12,11 +12,12 @@ import psycopg
 import pytest
 
 from iotdb_cluster import Session
-from iotdb_cluster.types.formats import FORMAT_6, NEWEST_FORMAT
+from iotdb_cluster.types.formats import FORMAT_6, FORMAT_7, FORMAT_8, NEWEST_FORMAT
 from iotdb_cluster.version import VERSION
 from tests.apps.pipe.rig import SOURCE, TARGET, Site, pipe_line
 from tests.process.clusters import GROUPS, Writer, all_written
 from tests.process.conftest import wait_for
+from tests.project.followers import Followers, points_below
 from tests.upgrade.content import as_printed_now, content_at
 from tests.upgrade.make_fixtures import flush, stopped_cluster, write
 from tests.upgrade.releases import (
@@ -29,10 +30,14 @@ from tests.upgrade.releases import (
     wait_until_changed,
     wait_until_settled,
 )
+from tests.upgrade.sparse_writes import SparseWriter, logged_blocks, points_of, send_lines, send_records, sparse_rows
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
 THIS = Release(PROJECT, NEWEST_FORMAT)
+SHORT_LOG = 200
+"""With so few entries, a node that was off catches up by a snapshot."""
+WHOLE_LOG = 1_000_000
 
 
 def command(*arguments):
@@ -49,9 +54,9 @@ def upgrade_of(machine):
     return found["format"], found["upgrade_complete"], sorted(node["release"] for node in found["nodes"])
 
 
-def restart(machine, release, machines, **settings):
+def restart(machine, release, machines, log_keep_entries=SHORT_LOG, **settings):
     machine.stop()
-    machine.start(release, machines, log_keep_entries=200, **settings)
+    machine.start(release, machines, log_keep_entries=log_keep_entries, **settings)
     meta = f"{machine.host}:{machine.meta_port}"
     wait_for(lambda: command("status", "--check", "--meta", meta).returncode == 0, "it has caught up", 120)
 
@@ -68,10 +73,24 @@ def steady_writers(machines):
     return [Writer(cluster, group) for group in GROUPS[:3]]
 
 
+def sparse_writers(machines):
+    return [SparseWriter(machine, send) for machine in machines for send in (send_records, send_lines)]
+
+
+def assert_blocks_are_sparse_from_format_8(machine, writers, newest):
+    """The log of this stopped node has blocks of each writer in the `newest` format, and no earlier one is sparse."""
+    blocks = logged_blocks(machine)
+    assert {(writer.group, newest, newest >= FORMAT_8) for writer in writers} <= blocks
+    assert [] == [database for database, number, is_sparse in blocks if is_sparse and number < FORMAT_8]
+
+
 def assert_nothing_is_lost(machine, writers):
     with Session(machine.address) as session:
         for writer in writers:
-            found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
+            if isinstance(writer, SparseWriter):
+                found = points_below(session, writer.group)
+            else:
+                found = dict(session.query(f"SELECT v FROM {writer.group}.d"))
             assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
 
 
@@ -88,15 +107,23 @@ def assert_nothing_is_lost(machine, writers):
     ],
 )
 def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, version, commit):
+    """From format 7, each node also gets sparse rows all the time, by `insertRecords` and by line protocol."""
     old = Release.unpacked(number, tmp_path, commit)
+    with_sparse_rows = machines if number == FORMAT_7 else []
+    for machine in with_sparse_rows:
+        (machine.http_port,) = free_ports(machine.host, 1)
+    first, second, third = machines
+    # The test looks for the sparse rows in the log of the third node.
+    third_log = WHOLE_LOG if with_sparse_rows else SHORT_LOG
     for machine in machines:
-        machine.start(old, machines, log_keep_entries=200)
+        machine.start(old, machines, log_keep_entries=third_log if machine is third else SHORT_LOG)
     wait_until_settled(machines)
     write(old, machines[0], 1, "files")
     flush(old, machines)
-    writers = steady_writers(machines)
-    first, second, third = machines
+    sparse = sparse_writers(with_sparse_rows)
+    writers = steady_writers(machines) + sparse
     try:
+        wait_for(all_written(writers, 100), "the earlier release takes the writes", 120)
         # The first node also goes back once, which is possible until the upgrade is complete.
         steps = [(first, THIS), (first, old), (first, THIS), (second, THIS)]
         for turn, (machine, release) in enumerate(steps, 2):
@@ -111,7 +138,10 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
         wait_for(lambda: old.python(*asked, stdout=subprocess.DEVNULL).wait(120) == 0, "the old status passes", 120)
         before = without_writers(content_at(third, number))
         assert before == without_writers(content_at(first, number))
-        restart(third, THIS, machines)
+        third.stop()
+        if sparse:
+            assert_blocks_are_sparse_from_format_8(third, sparse, number)
+        restart(third, THIS, machines, third_log)
         wait_for(lambda: (NEWEST_FORMAT, True, [VERSION] * 3) == upgrade_of(first), "the upgrade is complete", 120)
         wait_for(all_written(writers, 100), "writes go on", 120)
     finally:
@@ -122,6 +152,8 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
         assert_nothing_is_lost(machine, writers)
 
     third.stop()
+    if sparse:
+        assert_blocks_are_sparse_from_format_8(third, sparse, NEWEST_FORMAT)
     third.start(old, machines)
     assert 2 == third.process.wait(120)
     assert f"has format {NEWEST_FORMAT}" in third.log()
@@ -132,9 +164,10 @@ def test_a_rolling_upgrade_while_clients_write(machines, tmp_path, number, versi
     assert f"install release {VERSION} or later" in newcomer.log()
 
 
-def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path):
-    """The centre and the sender keep release 0.5.0."""
-    old = Release.unpacked(FORMAT_6, tmp_path)
+@pytest.mark.parametrize("number", [FORMAT_6, FORMAT_7])
+def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgrade(machines, tmp_path, number):
+    """The centre and the sender keep the earlier release. The first node also goes back to it once."""
+    old = Release.unpacked(number, tmp_path)
     headquarters = Machine(tmp_path / "centre", "127.0.0.1")
     with ExitStack() as stack:
         stack.callback(kill_all, [headquarters])
@@ -148,29 +181,49 @@ def test_a_pipe_a_continuous_query_and_standard_sql_go_on_through_a_rolling_upgr
         sums = stack.enter_context(Site(addresses, "root.sums"))
         centre = stack.enter_context(Site([(headquarters.host, headquarters.client_port)], TARGET))
         edge.execute(f"CREATE DATABASE {SOURCE} WITH DATA_REGION_GROUP_NUM=3")
-        edge.execute(f"CREATE CQ sums BEGIN SELECT sum(**) INTO root.sums.::(::) FROM {SOURCE} GROUP BY(1h) END")
-        words = pipe_line(edge.nodes, centre.nodes, "--every 500ms").split()[1:]
+        edge.execute(f"CREATE CQ sums BEGIN SELECT sum(**) INTO root.sums.::(::) FROM {SOURCE}.press GROUP BY(1h) END")
+        edge.count_by_hour()
+        words = pipe_line(edge.nodes, centre.nodes, "--every 500ms --deletes").split()[1:]
         sender = stack.enter_context(old.python("-m", "iotdb_cluster.cli.main", *words))
         stack.callback(sender.kill)
         series = [f"press.d{device}.v" for device in range(40)]
         (pg_port,) = free_ports("127.0.0.1", 1)
 
+        sparse_points = {}
+
+        def change_sparse_points(turn):
+            for at, machine in enumerate(machines):
+                rows = sparse_rows(1_000 * turn + 100 * at)
+                assert send_records(machine, SOURCE, rows)
+                sparse_points.update(points_of(rows))
+            # The centre got these points in the turn before.
+            deleted = range(1_000 * (turn - 1), 1_000 * (turn - 1) + 100)
+            edge.delete("mixer.**", deleted[0], deleted[-1])
+            for name, time in list(sparse_points):
+                if time in deleted:
+                    del sparse_points[name, time]
+
         def write_and_compare(turn):
             edge.insert_rows([(f"{SOURCE}.{name.removesuffix('.v')}", turn, ["v"], [1.5]) for name in series])
             points = {(name, time): 1.5 for name in series for time in range(1, turn + 1)}
-            wait_for(lambda: points == centre.content(), "the pipe has sent them")
+            change_sparse_points(turn)
+            assert points | sparse_points == edge.content()
+            wait_for(lambda: points | sparse_points == centre.content(), "the pipe has sent them")
+            edge.wait_for_counts(points | sparse_points)
             wait_for(lambda: {(name, 0): 1.5 * turn for name in series} == sums.content(), "the sums have them")
             ((count,),) = edge.query(f"SELECT count(v) FROM {SOURCE}.press.* GROUP BY LEVEL = 1")
             assert len(points) == count
 
         write_and_compare(1)
-        for turn, machine in enumerate(machines, 2):
-            restart(machine, THIS, machines, pg_port=pg_port if machine is machines[0] else 0)
+        first, second, third = machines
+        steps = [(first, THIS), (first, old), (first, THIS), (second, THIS), (third, THIS)]
+        for turn, (machine, release) in enumerate(steps, 2):
+            restart(machine, release, machines, pg_port=pg_port if machine is first else 0)
             write_and_compare(turn)
             with psycopg.connect(host="127.0.0.1", port=pg_port, user="root", password="root", dbname="plant") as port:
                 assert (turn * len(series),) == port.execute("SELECT count(*) FROM press WHERE v > 1").fetchone()
-        wait_for(lambda: upgrade_of(machines[0])[0] == NEWEST_FORMAT, "the upgrade is complete", 120)
-        write_and_compare(5)
+        wait_for(lambda: upgrade_of(first)[0] == NEWEST_FORMAT, "the upgrade is complete", 120)
+        write_and_compare(len(steps) + 2)
         assert [] == edge.rows("SHOW PIPE LOSSES") + edge.rows("SHOW CQ LOSSES")
 
 
@@ -320,10 +373,13 @@ def test_the_advice_for_two_names_of_format_1_keeps_both_series(machines, tmp_pa
     old_command("sql", "-e", f"DELETE TIMESERIES {quoted}; FLUSH")
     machine.stop()
     start(THIS)
+    wait_for(lambda: upgrade_of(machine)[1], "the upgrade is complete", 120)
+    followers = Followers((machine.host, machine.client_port), "root.plant")
     imported = command("import", file, "--names", "Time,root.plant.tank.cm_2", "--node", machine.address)
     assert 0 == imported.returncode, imported.stderr
     with Session(machine.address) as session:
         assert [(time, 1.5, 2.5) for time in times] == list(session.query("SELECT cm, cm_2 FROM root.plant.tank"))
+    followers.check()
 
 
 def test_a_machine_that_lost_its_disk_hears_members_of_the_release_before(machines, tmp_path):
