@@ -1,4 +1,7 @@
-"""A node is put back to a copy of its directory that was made while it ran, as a VM snapshot is."""
+"""A node is put back to a copy of its directory that was made while it ran, as a VM snapshot is.
+
+A continuous query and a pipe follow the database meanwhile.
+"""
 
 import os
 import shutil
@@ -11,6 +14,7 @@ import pytest
 from iotdb_cluster.client.session import Session
 from tests.process.clusters import log_of, report_of
 from tests.process.conftest import wait_for
+from tests.project.followers import Followers
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.usefixtures("no_node_stays")]
 
@@ -25,6 +29,10 @@ def write(node, times):
     with Session([client_address(node)]) as session:
         for at in times:
             session.insert_row("root.plant.press", at, ["v"], [1.5])
+
+
+def followers_at(node):
+    return Followers((node.ip, node.client_port), "root.plant")
 
 
 def copy_while_frozen(node, target):
@@ -57,6 +65,7 @@ def test_the_node_with_the_lost_writes_stops_and_its_message_leads_to_all_points
     keeper, copied, absent = sorted(cluster.nodes, key=lambda node: report_of(node).node.identifier != header)
     wait_for(lambda: group_at(keeper, header).role == "leader", "the header leads")
     wait_for(lambda: report_of(copied).cluster_format == report_of(copied).newest_format, "the format is raised")
+    followers = followers_at(keeper)
     copy_while_frozen(copied, tmp_path / "copy")
     cluster.kill(absent)
     write(keeper, range(10, 50))
@@ -78,15 +87,15 @@ def test_the_node_with_the_lost_writes_stops_and_its_message_leads_to_all_points
     rescued, node = str(tmp_path / "rescued"), ("--node", client_address(absent))
     for command in (
         ("backup", rescued, "--from-dir", str(keeper.directory)),
-        ("restore", rescued, "--database", "root.plant", "--as", "root.rescued", *node),
+        ("restore", rescued, "--merge", *node),
         ("rejoin", "-c", str(keeper.directory / "conf")),
-        ("sql", "-e", "SELECT v INTO root.plant.press(v) FROM root.rescued.press", *node),
     ):
         done = run_command(*command)
         assert 0 == done.returncode, done
     assert header != report_of(keeper).node.identifier
     count = run_command("sql", "-e", "SELECT count(v) FROM root.plant.press", "--node", client_address(keeper))
     assert "51" in count.stdout, count
+    followers.check()
 
 
 def test_the_node_that_has_forgotten_writes_stops_and_rejoins(cluster, run_command, tmp_path):
@@ -94,6 +103,7 @@ def test_the_node_that_has_forgotten_writes_stops_and_rejoins(cluster, run_comma
     header = report_of(cluster.nodes[0]).header_of("root.plant.press")
     leader, copied, _ = sorted(cluster.nodes, key=lambda node: report_of(node).node.identifier != header)
     wait_for(lambda: group_at(leader, header).role == "leader", "the header leads")
+    followers = followers_at(leader)
     copy_while_frozen(copied, tmp_path / "copy")
     write(leader, range(10, 50))
     wait_for(lambda: group_at(copied, header).commit_index == group_at(leader, header).last_index, "it has the writes")
@@ -111,10 +121,13 @@ def test_the_node_that_has_forgotten_writes_stops_and_rejoins(cluster, run_comma
     assert 0 == done.returncode, done
     count = run_command("sql", "-e", "SELECT count(v) FROM root.plant.press", "--node", client_address(copied))
     assert "50" in count.stdout, count
+    followers.check()
 
 
 def put_all_back(cluster, tmp_path):
     """Copy the nodes one after the other while a client writes, and put them back. The last copy has 30 points."""
+    write(cluster.nodes[0], [0])
+    followers = followers_at(cluster.nodes[0])
     for number, node in enumerate(cluster.nodes):
         write(node, range(10 * number, 10 * number + 10))
         header = report_of(node).header_of("root.plant.press")
@@ -126,6 +139,7 @@ def put_all_back(cluster, tmp_path):
         cluster.kill(node)
     for number, node in enumerate(cluster.nodes):
         put_back(node, tmp_path / f"copy{number}")
+    return followers
 
 
 def assert_that_all_go_on_from_the_newest_copy(cluster, run_command):
@@ -145,15 +159,16 @@ def assert_that_all_go_on_from_the_newest_copy(cluster, run_command):
 
 
 def test_all_machines_go_back_and_start_together(cluster, run_command, tmp_path):
-    put_all_back(cluster, tmp_path)
+    followers = put_all_back(cluster, tmp_path)
     for node in cluster.nodes:
         cluster.start_node(node)
     assert_that_all_go_on_from_the_newest_copy(cluster, run_command)
+    followers.check()
 
 
 def test_all_machines_go_back_and_the_newest_boots_late(cluster, run_command, tmp_path):
     """`LATE_BY_S` makes the gap longer than the default, which just exceeds the wait of an ordinary start."""
-    put_all_back(cluster, tmp_path)
+    followers = put_all_back(cluster, tmp_path)
     *early, late = cluster.nodes
     for node in early:
         with (node.directory / "conf" / "iotdb-cluster.yaml").open("a") as configuration:
@@ -165,3 +180,4 @@ def test_all_machines_go_back_and_the_newest_boots_late(cluster, run_command, tm
     assert f"{late.ip}:{late.meta_port} before they elect leaders" in " ".join((status.stdout + status.stderr).split())
     cluster.start_node(late)
     assert_that_all_go_on_from_the_newest_copy(cluster, run_command)
+    followers.check()

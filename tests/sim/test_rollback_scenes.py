@@ -9,6 +9,7 @@ from iotdb_cluster.apps.backup.stopped_nodes import StoppedNodes
 from iotdb_cluster.errors import MetadataRefused
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.pipes import PipeRefused
 from tests.sim.cluster.backup_calls import BackupCalls
 from tests.sim.cluster.rollback_scene import (
     DEVICES,
@@ -21,6 +22,7 @@ from tests.sim.cluster.rollback_scene import (
     fault_of_rollback,
     spread_after_the_target_was_copied,
 )
+from tests.sim.cluster.two_sites import SOURCE, Site, TwoSites
 
 pytestmark = pytest.mark.slow
 
@@ -213,18 +215,93 @@ def test_the_points_of_a_dropped_database_are_not_read_as_those_of_the_next_one(
     assert_that_a_drop_frees_the_name(scene, database)
 
 
-def test_the_advice_for_an_unknown_database_keeps_the_points_of_the_present_one(tmp_path):
-    scene, database = dropped_after_its_group_was_copied(is_created_again=True, new_groups=4)
+class Edge(Site, RollbackScene):
+    """Four machines that can go back, with a pipe and a continuous query.
+
+    One data group is on the `early` machines only, so it loses what happens between their copies and the last one.
+    """
+
+    problems = RollbackScene.problems
+
+    def __init__(self, *, loses_results):
+        super().__init__(SOURCE, 4, "rollback")
+        self.sites = TwoSites(self)
+        self.early, old_group = self.group_without(self.nodes[3])
+        names = [self.name_in(old_group), self.name_in(self.nodes[3].node.context.me.identifier)]
+        self.database, self._results = reversed(names) if loses_results else names
+        self.sql(f"CREATE DATABASE {self._results} WITH DATA_REGION_GROUP_NUM=1")
+        self.create(self.database)
+
+    def create_query(self):
+        select = f"SELECT count(**) INTO {self._results}.::(::) FROM {self.database} GROUP BY(1s)"
+        self.sql(f"CREATE CQ counts BEGIN {select} END")
+
+    def catch_up(self, **options):
+        self.sites.once(deletes=True, **options)
+        self.sites.sleep(6)
+
+    def counts(self):
+        return [dict(self.rows(f"SELECT v FROM {self._results}.d{device}")) for device in range(DEVICES)]
+
+    def copy_the_last_and_go_back(self):
+        self.copy(self.nodes[3])
+        self.go_back()
+        self.start_together()
+
+
+def test_the_advice_for_an_unknown_database_keeps_the_present_points_the_results_and_the_centre(tmp_path):
+    scene = Edge(loses_results=False)
+    database, centre = scene.database, scene.sites.centre
+    scene.run_ms(PAUSE_MS)
+    scene.copy(*scene.early)
+    scene.drop(database)
+    scene.create(database, 4)
+    scene.create_query()
+    scene.catch_up()
+    sent = scene.content()
+    scene.copy_the_last_and_go_back()
+
     inserts = [f"INSERT INTO {database}.d{device}(time, v) VALUES (1000, 1.5)" for device in range(DEVICES)]
     outcomes = [scene.attempt(insert, scene.nodes[0]) for insert in inserts]
     written = [device for device, outcome in enumerate(outcomes) if not isinstance(outcome, Exception)]
     assert written, "the other groups take the points of a collector"
+    scene.sites.play(iter([6]), deletes=True)
     assert "first stop its writers, and back it up" in scene.problems()["database_unknown"]
     BackupCalls(scene).back_up(tmp_path)
     scene.sql(f"DROP DATABASE {database}")
+    scene.sites.sleep(6)
+    assert [1] * DEVICES == [counts.get(0) for counts in scene.counts()]
     BackupCalls(scene).restore(tmp_path, database, database)
     assert written == [device for device in range(DEVICES) if 1000 in scene.times(database, device, scene.nodes[0])]
     assert "database_unknown" not in scene.problems()
+
+    with pytest.raises(PipeRefused, match="--adopt"):
+        scene.catch_up()
+    scene.catch_up(may_adopt=True)
+    assert sent | {(f"d{device}.v", 1000): 1.5 for device in written} == centre.content()
+    assert [{0: 1, 1000: 1} if device in written else {0: 1} for device in range(DEVICES)] == scene.counts()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("loses_results", "stale_count", "points"), [(True, 1, 2), (False, 2, 1)])
+def test_the_advice_corrects_results_from_between_the_copies_and_keeps_the_centre(loses_results, stale_count, points):
+    """Either the results or the points of the second insert are lost, and the query does not notice."""
+    scene = Edge(loses_results=loses_results)
+    scene.create_query()
+    scene.catch_up()
+    scene.copy(*scene.early)
+    scene.insert(scene.database)
+    scene.catch_up()
+    sent = scene.content()
+    scene.copy_the_last_and_go_back()
+    scene.sites.sleep(20)
+    assert [{0: stale_count}] * DEVICES == scene.counts()
+
+    scene.sql("DROP CQ counts")
+    scene.create_query()
+    scene.catch_up(may_adopt=True)
+    assert [{0: points}] * DEVICES == scene.counts()
+    assert sent == scene.sites.centre.content()
 
 
 @pytest.mark.long
