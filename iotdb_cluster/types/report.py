@@ -420,6 +420,8 @@ class Report:
 
     Users and causes are left out, because a report needs no login.
     """
+    has_gateway: bool | None = None
+    """True while the HTTP gateway beside the node serves. None before 0.7."""
 
     @property
     def meta(self) -> GroupReport | None:

@@ -15,6 +15,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster, choose_ports
 from iotdb_cluster.cli.local.running_clusters import running_nodes
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.errors import StartRefused
+from iotdb_cluster.server.node.children import gateway
 from tests.process.conftest import COMMAND, is_alive, wait_for
 
 pytestmark = pytest.mark.process
@@ -82,6 +83,21 @@ def test_a_port_that_another_program_took_first_is_not_named(tmp_path):
             cluster.start()
             cluster.wait_until_ready()
         assert 0 == cluster.nodes[0].described()["rpc_port"]
+    finally:
+        cluster.stop()
+
+
+def test_a_cluster_becomes_ready_although_the_log_of_its_gateway_loses_lines(tmp_path):
+    """A full disk does that."""
+    cluster = LocalCluster.open(tmp_path, node_count=1, with_gateways=True)
+    (node,) = cluster.nodes
+    log = node.directory / gateway.LOG_FILE
+    log.parent.mkdir(parents=True, exist_ok=True)
+    log.symlink_to(os.devnull)
+    try:
+        cluster.start_on_free_ports()
+        socket.create_connection((node.ip, node.http_port)).close()
+        assert node.report().has_gateway
     finally:
         cluster.stop()
 

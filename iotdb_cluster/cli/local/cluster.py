@@ -105,13 +105,15 @@ class LocalNode:
         identity = IdentityStore(RealDisk(self.directory, read_only=True)).load()
         return identity is not None and identity.cluster_id is not None
 
-    def why_no_gateway(self) -> str:
-        """Why its gateway does not serve yet; empty once it does.
+    def why_no_gateway(self, report: Report) -> str:
+        """Why its gateway does not serve yet; empty once it does. Raises `StartRefused` if it has refused to start.
 
-        This reads the gateway's log, because another program might respond at the port.
-        Raises `StartRefused` if the gateway has refused to start.
+        The node is asked, because another program might respond at the port, and a full disk loses lines of the log.
         """
-        if not self.http_port or "gateway_serves" in self._gateway_output():
+        has_gateway = report.has_gateway
+        if has_gateway is None:  # Benchmarks also run earlier releases.
+            has_gateway = "gateway_serves" in self._gateway_output()
+        if not self.http_port or has_gateway:
             return ""
         if refusal := self.gateway_refusal():
             raise StartRefused(f"the gateway of {self.name}: {refusal}")
@@ -323,13 +325,13 @@ class LocalCluster:
                 if not node.is_running:
                     raise StartRefused(f"{node.name} ended: {last_output(node)}")
             reports = [ask_report((node.ip, node.meta_port), timeout_ms=ANSWER_TIMEOUT_MS) for node in self.nodes]
-            missing = why_not_ready(reports) or max(node.why_no_gateway() for node in self.nodes)
+            responses = [(node, report) for node, report in zip(self.nodes, reports, strict=True) if report is not None]
+            missing = why_not_ready(reports) or max(node.why_no_gateway(report) for node, report in responses)
             if not missing:
-                for node, report in zip(self.nodes, reports, strict=True):
-                    if report is not None:
-                        node.identifier = report.node.identifier
-                        # Another cluster that started at the same time may have taken the port first.
-                        node.rpc_port, node.pg_port = report.rpc_port, report.pg_port
+                for node, report in responses:
+                    node.identifier = report.node.identifier
+                    # Another cluster that started at the same time may have taken the port first.
+                    node.rpc_port, node.pg_port = report.rpc_port, report.pg_port
                 return
             time.sleep(POLL_S)
         raise StartRefused(f"not ready after {timeout_s:.0f} s: {missing}; see output.txt in {self.directory}/node*")

@@ -161,6 +161,8 @@ class ClusterNode:
         self._rejoins = False
         self.failing_processes: Callable[[], tuple[ProcessReport, ...]] = tuple
         """Set by `NodeProcess`, which runs the processes beside the node."""
+        self.has_gateway: Callable[[], bool] = lambda: False
+        """Also set by `NodeProcess`."""
         self.watch_name: Callable[[str], str | None] = lambda name: None
         """Describes a slow or failed look-up. Set by `NodeProcess`, which has a real resolver."""
         self._end: Pending[None] = Pending()
@@ -301,6 +303,7 @@ class ClusterNode:
             name_troubles=self._name_troubles(),
             snapshots=self._maker.hooks.receiver.reports(),
             failing_processes=self.failing_processes(),
+            has_gateway=self.has_gateway(),
             refused_write_age_s=self._refusals.latest_age_s(self.context.clock.wall_ns() // 1_000_000),
         )
 

@@ -183,6 +183,7 @@ class NodeProcess:
         context.runtime.after_turns(keeper.after_turn)
         self._node.introductions.seen_members = lambda: self._seen.nodes
         self._node.failing_processes = self._failing_processes
+        self._node.has_gateway = lambda: self._gateway is not None and self._gateway.is_serving
         self._node.watch_name = lambda name: host_name(name).watch()
 
     def _bind(self, codec: Codec) -> list[ThriftServer]:

@@ -86,6 +86,8 @@ class Supervisor(ABC):
         self._process: subprocess.Popen[bytes] | None = None
         self._guard = threading.Lock()
         self._history = ExitHistory(name)
+        self.is_serving = False
+        """True from the line that the process prints until it exits."""
 
     @property
     def failure(self) -> ProcessReport | None:
@@ -156,8 +158,10 @@ class Supervisor(ABC):
             line = process.stdout.readline().decode().strip()
             if line:
                 self._history.note_serving()
+                self.is_serving = True
                 self._on_serving(line)
             status = process.wait()
+            self.is_serving = False
         self._wait_for_last_lines()
         if not self._end.is_set():
             self._history.note_exit(status, time.monotonic(), has_served=bool(line))
