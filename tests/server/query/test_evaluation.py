@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from iotdb_cluster.server.query.functions.evaluation import Batch, Layout
+from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.sql.expressions import Path
 from iotdb_cluster.sql.parser.expressions import parse_expression
@@ -89,3 +90,24 @@ def test_remainders_of_constants_and_negative_numbers():
     assert [-1, 0] == values("s % -2", s=[-7, LEAST])
     assert [-1.5] == values("x % 2", x=[-5.5])
     assert [True, True] == values("s % null IS NULL", s=[3, 6])
+
+
+@pytest.mark.parametrize("odd", [0, GREATEST], ids=["zero", "overflow"])
+def test_a_row_without_a_whole_result_rounds_no_other_row(odd):
+    rows = {"times": [NOON, NOON, NOON + 1], "s": [1, odd, 1]}
+    large = "(time * s + time % s)"
+    assert [False, False, True] == values(f"{large} - {NOON} = 1", **rows)
+    assert [9, 0] == values(f"{large} % 10", **rows)[::2]
+    assert [NOON, 0, NOON + 1] == values(f"CAST(CASE WHEN s = 1 THEN {large} ELSE 0 END AS INT64)", **rows)
+    with pytest.raises(ExpressionRefused, match="cannot hold this time or integer exactly"):
+        values(large, **rows)
+
+
+def test_exact_results_beside_an_overflow_are_not_refused():
+    assert [2.0**61, 2.0**63] == values("s * 2", s=[2**60, 2**62])
+    assert [True, True, True] == values("s * 4 > s * 2", s=[2**60, 2**61, 2**62])
+
+
+def test_a_function_of_neighbours_sees_the_rows_without_a_whole_result():
+    found = values("time % s + time_difference(s)", times=[NOON, NOON + 1, NOON + 3], s=[10, 0, 10])
+    assert 2 + 2 == found[2]

@@ -18,7 +18,7 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused, flag
 from iotdb_cluster.server.query.functions.scalars import SCALARS, Array, as_double, as_text, signed
 from iotdb_cluster.server.query.functions.series_functions import Results, Series
 from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, NUMBERS, SqlType, kind_of, stored_as, stored_type
-from iotdb_cluster.server.query.rows import Rows, empty_column, scattered
+from iotdb_cluster.server.query.rows import Rows, concat_rows, empty_column, scattered
 from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Expression, Time, Value, parts_of, text_of
 from iotdb_cluster.storage.columns.frames import Column, Mask, Points
 from iotdb_cluster.storage.columns.runs import Positions
@@ -31,6 +31,9 @@ _OPERATORS = {
     "+": pc.add, "-": pc.subtract, "*": pc.multiply, "/": pc.divide, "negative": pc.negate, "abs": pc.abs,
 }  # fmt: skip
 _SIGNS = ("negative", "abs")
+
+_SPLITS_MAX = 6
+"""How often rows are split for one expression (docs/sql.md, "Numbers"). Each split may double the work."""
 
 
 def needs_all_rows(*expressions: Expression | None) -> bool:
@@ -73,6 +76,9 @@ class Batch:
         self._kinds = layout.kinds
         self._nan_is_greatest = layout.nan_is_greatest
         self._arrays: dict[Expression, Array] = {}
+        self._whole_rows: dict[Expression, Mask] = {}
+        """For each operator that has a whole number as its result in only some rows: these rows."""
+        self._splits_left = _SPLITS_MAX
 
     def column(self, expression: Expression, data_type: DataType | None = None) -> Column:
         """The values of an expression. Numbers become those of `data_type`, which a null constant gets, too."""
@@ -82,7 +88,7 @@ class Batch:
         if data_type in NUMBERS and stored_as(kind) in NUMBERS and stored_as(kind) is not data_type:
             column = self.column(expression)
             if kind is DataType.INT64:
-                self._refuse_rounded(expression, self.computed(expression))
+                self._refuse_rounded(expression, _array(column, kind))
             return Column(column.values.astype(NATIVE[data_type]), column.valid)
         known = Column(self.times) if isinstance(expression, Time) else self._columns.get(expression)
         if known is not None:
@@ -90,7 +96,18 @@ class Batch:
         found = self.computed(expression)
         if kind is DataType.DOUBLE and pa.types.is_integer(found.type):
             self._refuse_rounded(expression, found)
+        if self._whole_rows and self._splits_left:
+            for part in parts_of(expression):
+                if part in self._whole_rows:
+                    return self._split_column(expression, self._whole_rows[part], stored_as(kind))
         return _column(found, stored_as(kind), len(self.times))
+
+    def _split_column(self, expression: Expression, is_whole: Mask, data_type: DataType) -> Column:
+        """Compute the rows with whole numbers apart from the others, which would turn them into DOUBLE."""
+        places = np.flatnonzero(is_whole), np.flatnonzero(~is_whole)
+        batches = [_PartialBatch(self, chosen) for chosen in places]
+        parts = [Rows(batch.times, (batch.column(expression),)) for batch in batches]
+        return concat_rows(parts, (data_type,)).take(np.concatenate(places).argsort()).columns[0]
 
     def mask(self, condition: Expression) -> Mask:
         """The rows at which a condition is true. Null counts as false."""
@@ -149,11 +166,14 @@ class Batch:
         return self._operation(call, arguments)
 
     def _calculated(self, call: Call, numbers: list[Array]) -> Array:
-        found = _arithmetic(call.name, numbers)
-        has_several_devices = self._ends is not None and len(self._ends) > 1
-        if has_several_devices and _is_of_integers(call.name, numbers) and not pa.types.is_integer(found.type):
-            # A row of one device would round those of all others. After the refusal, that device is computed alone.
+        found, is_whole = _arithmetic(call.name, numbers)
+        if is_whole is None:
+            return found
+        if self._ends is not None and len(self._ends) > 1:
+            # A row of one device would affect those of all others. After the refusal, that device is computed alone.
             raise ExpressionRefused(f"{text_of(call)[:200]}: a row has no whole number as its result")
+        if pc.any(self._full(is_whole)).as_py():
+            self._whole_rows[call] = is_whole.fill_null(False).to_numpy(zero_copy_only=False)
         return found
 
     def _operation(self, call: Call, arguments: list[Array]) -> Array:
@@ -245,6 +265,26 @@ class Batch:
         return pa.repeat(array, len(self.times)) if isinstance(array, pa.Scalar) else array
 
 
+class _PartialBatch(Batch):
+    """Some rows of a batch that has already computed the expression for all rows, and has not refused it."""
+
+    def __init__(self, batch: Batch, places: Positions) -> None:
+        rows = Rows(batch.times, tuple(batch._columns.values())).take(places)
+        super().__init__(rows, Layout(list(batch._columns), batch._kinds, batch._nan_is_greatest))
+        self._batch = batch
+        self._places = places
+        self._splits_left = batch._splits_left - 1
+
+    def _refuse_rounded(self, expression: Expression, found: Array) -> None:
+        """Large numbers pass if DOUBLE holds them exactly, as they did for all rows."""
+        if pa.types.is_integer(found.type):
+            is_changed = pc.not_equal(_difference(found, as_double(found)), 0.0)
+            super()._refuse_rounded(expression, pc.if_else(is_changed, found, 0))
+
+    def _whole(self, call: Call) -> Array:
+        return self._batch.computed(call).take(self._places)
+
+
 def _inverted(call: Call, found: Array) -> Array:
     return pc.invert(found) if call.name.startswith("not ") else found
 
@@ -256,26 +296,22 @@ def _difference(whole: Array, decimal: Array) -> Array:
     return pc.add(pc.subtract(as_double(high), decimal), as_double(pc.subtract(whole, high)))
 
 
-def _arithmetic(name: str, numbers: list[Array]) -> Array:
+def _arithmetic(name: str, numbers: list[Array]) -> tuple[Array, Array | None]:
     """The result of an operator: whole numbers if possible, because DOUBLE cannot hold nanoseconds since 1970.
 
-    If a row has no whole number as its result, all rows are DOUBLE. This rounds those beyond 2^53.
+    After an overflow or a remainder by zero, all rows are DOUBLE. Only then is there a second result, which marks
+    the rows that have a whole number as their result.
     """
     operator = _remainder if name == "%" else _OPERATORS[name]
     decimal = operator(*map(as_double, numbers))
-    if not _is_of_integers(name, numbers):
-        return decimal
+    if name == "/" or not all(pa.types.is_integer(each.type) for each in numbers):
+        return decimal, None
     whole = operator(*[pc.cast(each, pa.int64()) for each in numbers])
     # An overflow changes the whole number by 2^64 or more. The remainder of a division by zero is NaN.
     is_exact = pc.less(pc.abs(pc.subtract(decimal, as_double(whole))), 1.5 * 2.0**63)
     if pc.all(is_exact, min_count=0).as_py():
-        return whole
-    return pc.if_else(is_exact, as_double(whole), decimal)
-
-
-def _is_of_integers(name: str, numbers: list[Array]) -> bool:
-    """True if an operator gives whole numbers, unless it overflows or divides by zero."""
-    return name != "/" and all(pa.types.is_integer(each.type) for each in numbers)
+        return whole, None
+    return pc.if_else(is_exact, as_double(whole), decimal), is_exact
 
 
 def _is_rounded(numbers: Array) -> bool:
