@@ -130,3 +130,17 @@ def test_a_remainder_by_zero_in_one_device_rounds_no_integer_of_another(node, ne
             session.insert_rows([(f"{db}.{device}", 1, ["v", "n"], [2**60 + 7, divisor])])
         with pytest.raises(RequestError, match=r"\.a\.v.*: the result is DOUBLE"):
             rows(session, f"SELECT v - v % n FROM {db}.* ALIGN BY DEVICE")
+
+
+@pytest.mark.parametrize("count", [1, 20])
+def test_each_selected_series_of_its_device_ends_a_run(node, new_name, count):
+    db = new_name()
+    with Session([node.client_address], dialect="current") as session:
+        names = [f"heat{number}" for number in range(count)]
+        session.insert_rows([(f"{db}.press", 1, names, [1.5] * count), (f"{db}.oven", 1, ["heat"], [1.5])])
+        session.execute(
+            f"INSERT INTO {db}.press(time, running, bar) VALUES (1, true, null), (2, null, 1), (3, true, null)"
+        )
+        runs = "count_if(press.running, keep = 1, 'ignoreNull'='false')"
+        for between in ("press.heat*", "oven.heat"):
+            assert 2 == rows(session, f"SELECT {runs}, stddev({between}), stddev(press.bar) FROM {db}")[0][0]

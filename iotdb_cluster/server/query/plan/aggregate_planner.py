@@ -23,6 +23,7 @@ from iotdb_cluster.server.query.functions.aggregates import arguments_of
 from iotdb_cluster.server.query.functions.calendar import Calendar
 from iotdb_cluster.server.query.functions.evaluation import Batch, needs_all_rows
 from iotdb_cluster.server.query.functions.groups import kept_rows, row_groups
+from iotdb_cluster.server.query.functions.options import flag
 from iotdb_cluster.server.query.functions.sql_types import ARITHMETIC, kind_of, stored_as
 from iotdb_cluster.server.query.functions.windows import Grid, Groups
 from iotdb_cluster.server.query.operators.evaluate import filter_rows
@@ -51,6 +52,8 @@ _CELLS_TOGETHER = 131_072
 
 _SERIES_TOGETHER = 16
 """About so many series are open at once for aggregates of rows. Each holds a batch in memory."""
+
+_Feed = tuple[int, Sequence[Expression]]
 
 
 def filtered_rows(scope: Scope, times: Predicate | None, sources: Sources, limit: int | None = None) -> RowStream:
@@ -204,19 +207,13 @@ class AggregatePlanner:
             return [Input(lambda *_: shared.columns(range(len(scope.series))), scope.layout, feeds)]
         if scope.where is not None or not all(_ignores_other_rows(arguments) for _, arguments in feeds):
             return [Input(partial(self._between, scope), scope.layout, feeds)]
-        of_paths: dict[tuple[str, ...], list[tuple[int, Sequence[Expression]]]] = {}
-        for feed in feeds:
-            of_paths.setdefault(tuple(paths_in(*feed[1])), []).append(feed)
         known = {series.path: series for series in scope.series}
         inputs: list[Input] = []
         parts: list[Scope] = []
-        # Series of one device mostly have the same times, so their rows are joined at no cost.
-        for _, run in groupby(of_paths, key=lambda paths: split_series(paths[0])[0]):
-            while some := list(islice(run, _SERIES_TOGETHER)):
-                part = replace(scope, series=tuple({path: known[path] for each in some for path in each}.values()))
-                own = [feed for each in some for feed in of_paths[each]]
-                inputs.append(Input(partial(self._between, part), part.layout, own))
-                parts.append(part)
+        for paths, own in _divided_feeds(scope, feeds):
+            part = replace(scope, series=tuple([known[path] for path in paths]))
+            inputs.append(Input(partial(self._between, part), part.layout, own))
+            parts.append(part)
         return self._read_ahead(inputs, parts)
 
     def _read_ahead(self, inputs: list[Input], parts: Sequence[Scope]) -> list[Input]:
@@ -242,15 +239,38 @@ def _types_of(scope: Scope) -> DataTypes:
     return (*[stored_as(scope.kinds[call]) for call in scope.aggregates], DataType.INT64)
 
 
-def _feeds(scope: Scope) -> list[tuple[int, Sequence[Expression]]]:
+def _feeds(scope: Scope) -> list[_Feed]:
     """The number and the arguments of each call. A call of merged series comes once for each of them."""
-    feeds: list[tuple[int, Sequence[Expression]]] = []
+    feeds: list[_Feed] = []
     for number, call in enumerate(scope.aggregates):
         merged = merged_in(call) if call.name != "count_time" else []
         for chosen in product(*[map(Path, each.paths) for each in merged]):
             series = dict(zip(merged, chosen, strict=True))
             feeds.append((number, [replaced(each, series) for each in arguments_of(call)]))
     return feeds
+
+
+def _divided_feeds(scope: Scope, feeds: Sequence[_Feed]) -> Iterator[tuple[list[str], list[_Feed]]]:
+    """Divide feeds into parts that are read together. Each part comes with the paths of its series."""
+    of_paths: dict[tuple[str, ...], list[_Feed]] = {}
+    of_devices: dict[frozenset[str], list[_Feed]] = {}
+    for number, arguments in feeds:
+        paths = tuple(paths_in(*arguments))
+        if flag(scope.aggregates[number], "ignoreNull", default=True):
+            of_paths.setdefault(paths, []).append((number, arguments))
+        else:
+            of_devices.setdefault(frozenset(split_series(path)[0] for path in paths), []).append((number, arguments))
+    # Series of one device mostly have the same times, so their rows are joined at no cost.
+    for _, run in groupby(of_paths, key=lambda paths: split_series(paths[0])[0]):
+        while some := list(islice(run, _SERIES_TOGETHER)):
+            own = [feed for each in some for feed in of_paths[each]]
+            yield list(dict.fromkeys(path for each in some for path in each)), own
+    # A null ends a run of `count_if`, and each selected series of its device can bring a row with a null.
+    paths_of: dict[str, list[str]] = {}
+    for series in scope.series if of_devices else ():
+        paths_of.setdefault(split_series(series.path)[0], []).append(series.path)
+    for devices, own in of_devices.items():
+        yield list(dict.fromkeys(path for device in sorted(devices) for path in paths_of[device])), own
 
 
 def _ignores_other_rows(arguments: Sequence[Expression]) -> bool:
