@@ -8,6 +8,7 @@ The agreed time of the cluster decides which windows are due, never the clock of
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import NamedTuple
+from zoneinfo import ZoneInfoNotFoundError
 
 import structlog
 
@@ -37,6 +38,7 @@ from iotdb_cluster.types.backlog import ALL_TIMES, Span
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.plans import TakeChangesPlan
+from iotdb_cluster.zone_rules import UPDATE_ADVICE
 
 log = structlog.get_logger()
 
@@ -154,21 +156,39 @@ class ContinuousQueryController:
 
     async def _advance(self, query: ContinuousQuery) -> bool:
         """Compute the oldest windows of the backlog, or take the waiting changes. True after progress."""
-        state = self._cluster.state
-        if supports(state.format, Feature.RECORDED_ZONES) and has_older_rules(query):
-            now = state.precision.from_ns(await self._agreed_clock.refresh())
-            adoption = continuous_query_plan(adoption_of_rules(query, state.precision, now))
-            await self._group_client.one(META_GROUP, adoption, self._context.write_deadline())
-            return True
+        if supports(self._cluster.state.format, Feature.RECORDED_ZONES) and has_older_rules(query):
+            return await self._adopt_rules(query)
         try:
             step = await self._compute_oldest(query)
         except Fault:
             raise
-        except Exception as failure:
-            is_expected = isinstance(failure, RequestError)
-            step = self._step(query, ALL_TIMES.first, str(failure) if is_expected else repr(failure), takes=False)
-            if step.error != query.error:
-                log.warning("continuous_query_failed", name=query.name, reason=step.error, exc_info=not is_expected)
+        except Exception as failure:  # noqa: BLE001 - it is logged, and recorded as the error of the query
+            step = self._failed_step(query, failure)
+        return await self._record(query, step)
+
+    async def _adopt_rules(self, query: ContinuousQuery) -> bool:
+        precision = self._cluster.state.precision
+        now = precision.from_ns(await self._agreed_clock.refresh())
+        try:
+            adoption = adoption_of_rules(query, precision, now)
+        except (ZoneInfoNotFoundError, ValueError, OSError) as error:
+            failure = RequestError(
+                f"the leader of the meta group cannot read the time zone {query.time_zone} ({error}). "
+                f"On that node, run {UPDATE_ADVICE}"
+            )
+            return await self._record(query, self._failed_step(query, failure))
+        await self._group_client.one(META_GROUP, continuous_query_plan(adoption), self._context.write_deadline())
+        return True
+
+    def _failed_step(self, query: ContinuousQuery, failure: Exception) -> ContinuousQueryAdvanced:
+        is_expected = isinstance(failure, RequestError)
+        step = self._step(query, ALL_TIMES.first, str(failure) if is_expected else repr(failure), takes=False)
+        if step.error != query.error:
+            log.warning("continuous_query_failed", name=query.name, reason=step.error, exc_info=not is_expected)
+        return step
+
+    async def _record(self, query: ContinuousQuery, step: ContinuousQueryAdvanced) -> bool:
+        """Propose a step, unless it changes nothing. True after progress."""
         has_progress = query.backlog.after_step(step.until, takes=step.takes).taken != query.backlog.taken
         has_news = step.error != query.error or step.deferred_from != query.deferred_from
         if has_progress or has_news or (step.takes and query.backlog.waiting):
