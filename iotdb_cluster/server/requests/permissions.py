@@ -62,6 +62,9 @@ class Permissions:
         """True for the main account, which may do everything."""
         return self._user == self._node.context.settings.username
 
+    def has(self, privilege: str, path: str) -> bool:
+        return self.is_unlimited or self.on_paths(privilege)(path)
+
     def require(self, privilege: str, paths: Iterable[str]) -> None:
         """Raise `NotPermitted` unless the user has the privilege on all of these paths or patterns."""
         if self.is_unlimited:

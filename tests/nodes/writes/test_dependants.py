@@ -215,3 +215,35 @@ def test_a_pipe_widens_no_float_that_a_query_of_its_centre_compares(node, root):
     assert "FLOAT" == send_and_get_type()
     root.execute("DROP CQ centre")
     assert "DOUBLE" == send_and_get_type()
+
+
+def test_a_user_learns_only_the_number_of_dependants_that_they_may_not_list(node, root):
+    select = "SELECT avg(level) INTO root.out.own(f) FROM root.own.d WHERE level != 0.1 GROUP BY(1d)"
+    root.execute_batch(
+        [
+            "CREATE USER fitter 'long secret'",
+            "GRANT WRITE_SCHEMA ON root.** TO USER fitter",
+            "CREATE TIMESERIES root.own.d.f(level) FLOAT",
+            f"CREATE CQ secret BEGIN {select} END",
+        ]
+    )
+    delete = "DELETE FROM root.plant.** WHERE time < 5"
+    with Session([node.client_address], user="fitter", password="long secret", dialect="current") as fitter:
+        fitter.execute(delete)
+        for text in (fitter.warning, " ".join(effects(fitter, delete))):
+            assert "in its time range: 2 that you may not list" in text
+            assert "at their centres, too: 2 that you may not list" in text
+        (of_pipe,) = effects(fitter, "ALTER TIMESERIES root.ulm.pump.bar SET DATA TYPE INT64")
+        assert of_pipe.startswith("a pipe that you may not list writes the series, and")
+        with pytest.raises(RequestError, match="a continuous query that you may not list compares") as refused:
+            fitter.execute("ALTER TIMESERIES root.own.d.f SET DATA TYPE DOUBLE")
+        assert "secret" not in str(refused.value)
+        fitter.execute("ALTER TIMESERIES root.own.d.f UPSERT ALIAS=height")
+        assert "no longer read it: 1 that you may not list" in fitter.warning
+
+        root.execute("GRANT USE_CQ ON root.** TO USER fitter")
+        root.execute("GRANT READ_DATA ON root.plant.** TO USER fitter")
+        of_queries, of_pipes = effects(fitter, delete)
+        assert "in its time range: daily, hourly." in of_queries
+        assert of_pipes.endswith("at their centres, too: raw, and 1 that you may not list")
+    root.execute("DROP CQ secret")

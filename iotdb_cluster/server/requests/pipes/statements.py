@@ -133,8 +133,7 @@ def _outgoing(node: NodeParts, session: Session) -> Iterator[Pipe]:
 
 
 def _may_read(node: NodeParts, session: Session, database: str) -> bool:
-    permissions = Permissions(node, session)
-    return permissions.is_unlimited or permissions.on_paths(READ_TIMESERIES)(database)
+    return Permissions(node, session).has(READ_TIMESERIES, database)
 
 
 class _PipeTable(NamedTuple):

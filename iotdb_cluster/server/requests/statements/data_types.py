@@ -6,11 +6,13 @@ from iotdb_cluster.errors import ChangeRunning, MetadataRefused, PathNotFound, R
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.permissions import CREATE_TIMESERIES, READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.statements.continuous_queries import USE_CQ
 from iotdb_cluster.server.requests.statements.dependants import find_dependants
 from iotdb_cluster.server.requests.statements.float_constants import find_changed_comparison
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.widening import RoundedPoint, TypeChange, Widening
 from iotdb_cluster.sql.statements import SetDataType
+from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 from iotdb_cluster.types.widening import can_widen
 
@@ -69,7 +71,9 @@ class DataTypeChange:
         await cluster.catch_up(self._update.deadline)
         dependants = await find_dependants(cluster.ready_state(), catalog, [self._statement.pattern])
         found = await find_changed_comparison(dependants, floats, catalog, self._node.precision)
-        if found is not None:
+        if found is None:
+            return
+        if self._update.permissions.has(USE_CQ, ROOT):
             cause = (
                 f"the continuous query {found.query} compares {self._rules.path_text(found.series)} with "
                 f"{found.constant}. As DOUBLE, the stored points would no longer equal that number, and the query "
@@ -77,7 +81,12 @@ class DataTypeChange:
                 f"CAST({found.path} AS FLOAT) in that comparison, which means the same for both types. Then run this "
                 "statement again"
             )
-            raise self._refusal(cause, changes)
+        else:
+            cause = (
+                "a continuous query that you may not list compares these values with a number, and would store wrong "
+                f"results if they were DOUBLE. A user with {USE_CQ} gets its name and the remedy from this statement"
+            )
+        raise self._refusal(cause, changes)
 
     def _change_of(self, series: TimeseriesSchema) -> TypeChange:
         wanted = DataType.__members__.get(self._statement.data_type)

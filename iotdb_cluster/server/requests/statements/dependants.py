@@ -1,10 +1,10 @@
 """Tells the author of a change which continuous queries and pipes follow it.
 
 A statement warns with these sentences after it has run. EXPLAIN CHANGES returns them beforehand, so that the prompt and
-the console can put them into their question.
+the console can put them into their question. They name only what SHOW CQS and SHOW PIPES would show to the same user.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import assert_never
 
 from iotdb_cluster.cluster.controllers.retention.dependants import Dependants, dependants_of
@@ -12,11 +12,15 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQ
 from iotdb_cluster.cluster.metagroup.derived.pipe import IncomingPipe, Pipe
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
+from iotdb_cluster.server.requests.statements.continuous_queries import USE_CQ
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.types.paths import ROOT, WILDCARD, node_of, series_path, split_series
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, WILDCARDS
 from iotdb_cluster.types.schema import ALIAS, DataType
+
+_Dependant = ContinuousQuery | Pipe | IncomingPipe
 
 _OF_FLOATS = (
     "stored FLOAT values keep their bits as DOUBLE, so -999.9 becomes -999.9000244, and a condition such as "
@@ -46,19 +50,21 @@ async def find_dependants(
     return dependants_of(state, [*named, *below, *sorted(synonyms)])
 
 
-async def effects_of(statement: sql.SeriesChange, state: MetaState, finder: CatalogReader, rules: Rules) -> list[str]:
+async def effects_of(
+    statement: sql.SeriesChange, state: MetaState, finder: CatalogReader, rules: Rules, permissions: Permissions
+) -> list[str]:
     """Say what a statement does to results and to centres, in a sentence for each kind of dependant."""
     match statement:
         case sql.DeleteData(patterns, first, last):
             if first > last:
                 return []
             dependants = await find_dependants(state, finder, patterns, matches_below=rules.matches_below)
-            return list(_of_deleted_points(dependants))
+            return list(_of_deleted_points(dependants, permissions))
         case sql.DeleteTimeseries(patterns):
             dependants = await find_dependants(state, finder, patterns, matches_below=rules.matches_below)
-            return list(_of_deleted_series(dependants))
+            return list(_of_deleted_series(dependants, permissions))
         case sql.SetDataType(pattern, data_type):
-            effects = list(_of_widening(await find_dependants(state, finder, [pattern]), rules))
+            effects = list(_of_widening(await find_dependants(state, finder, [pattern]), rules, permissions))
             if data_type != DataType.DOUBLE.name:
                 return effects
             old_types = {series.data_type for series in (await finder.named([pattern]))[pattern]}
@@ -67,7 +73,7 @@ async def effects_of(statement: sql.SeriesChange, state: MetaState, finder: Cata
             assert_never(statement)
 
 
-def effect_of_lost_alias(state: MetaState, path: str, alias: str) -> str:
+def effect_of_lost_alias(state: MetaState, path: str, alias: str, permissions: Permissions) -> str:
     """Name the queries that find a series only by the alias that it has lost. Empty if there are none."""
     by_alias = dependants_of(state, [_renamed(path, node_of(alias))]).readers
     by_measurement = dependants_of(state, [path]).readers
@@ -76,57 +82,64 @@ def effect_of_lost_alias(state: MetaState, path: str, alias: str) -> str:
         return ""
     return (
         f"these continuous queries name the series by its former alias {alias}, and no longer read it: "
-        f"{_names(stopped)}. Drop them, and create them again with the measurement"
+        f"{_names(stopped, permissions)}. Drop them, and create them again with the measurement"
     )
 
 
-def _of_deleted_points(dependants: Dependants) -> Iterator[str]:
+def _of_deleted_points(dependants: Dependants, permissions: Permissions) -> Iterator[str]:
     if dependants.followers:
         yield (
             f"these continuous queries follow a DELETE, and change or remove their results in its time range: "
-            f"{_names(dependants.followers)}. A TTL frees space without touching them"
+            f"{_names(dependants.followers, permissions)}. A TTL frees space without touching them"
         )
     if pipes := [pipe for pipe in dependants.following_pipes if pipe.options.carries_deletes]:
-        yield f"these pipes follow a DELETE, and delete at their centres, too: {_names(pipes)}"
-    yield from _of_sources(dependants)
+        yield f"these pipes follow a DELETE, and delete at their centres, too: {_names(pipes, permissions)}"
+    yield from _of_sources(dependants, permissions)
 
 
-def _of_deleted_series(dependants: Dependants) -> Iterator[str]:
+def _of_deleted_series(dependants: Dependants, permissions: Permissions) -> Iterator[str]:
     # The results of a writer are deleted by the same statement.
     if queries := [query for query in dependants.followers if query not in dependants.writers]:
         yield (
-            f"the results that these continuous queries have stored for the series stay: {_names(queries)}. To carry "
-            "them along to a new name or type, see docs/corrections.md"
+            "the results that these continuous queries have stored for the series stay: "
+            f"{_names(queries, permissions)}. To carry them along to a new name or type, see docs/corrections.md"
         )
     # Only the user of a pipe with --deletes expects the centre to follow.
     if pipes := [pipe for pipe in dependants.senders if pipe.options.carries_deletes]:
-        yield f"DELETE TIMESERIES is not replicated, so the centres of these pipes keep the series: {_names(pipes)}"
-    yield from _of_sources(dependants)
+        names = _names(pipes, permissions)
+        yield f"DELETE TIMESERIES is not replicated, so the centres of these pipes keep the series: {names}"
+    yield from _of_sources(dependants, permissions)
 
 
-def _of_sources(dependants: Dependants) -> Iterator[str]:
+def _of_sources(dependants: Dependants, permissions: Permissions) -> Iterator[str]:
     """Deleted points may come back from whatever has written them, but only in part."""
     if dependants.writers:
         yield (
             "these continuous queries write the series, and can compute only those results again whose raw points "
-            f"still exist: {_names(dependants.writers)}"
+            f"still exist: {_names(dependants.writers, permissions)}"
         )
     if dependants.receivers:
         yield (
             "these pipes write the series, and can send only those points again that their edges still have: "
-            f"{_names(dependants.receivers)}"
+            f"{_names(dependants.receivers, permissions)}"
         )
 
 
-def _of_widening(dependants: Dependants, rules: Rules) -> Iterator[str]:
+def _of_widening(dependants: Dependants, rules: Rules, permissions: Permissions) -> Iterator[str]:
     if dependants.followers:
-        yield f"these continuous queries widen their results, too, if those need it: {_names(dependants.followers)}"
+        names = _names(dependants.followers, permissions)
+        yield f"these continuous queries widen their results, too, if those need it: {names}"
     if dependants.following_pipes:
-        yield f"these pipes widen the series at their centres, too: {_names(dependants.following_pipes)}"
+        names = _names(dependants.following_pipes, permissions)
+        yield f"these pipes widen the series at their centres, too: {names}"
     for pipe in dependants.receivers:
+        if _may_list(pipe, permissions):
+            writer = f"the pipe {pipe.name} writes to {rules.path_text(pipe.target.path)}"
+        else:
+            writer = "a pipe that you may not list writes the series"
         yield (
-            f"the pipe {pipe.name} writes to {rules.path_text(pipe.target.path)}, and leaves out a series whose type "
-            "is narrower at its edge: make sure that the edge has the new type, too"
+            f"{writer}, and leaves out a series whose type is narrower at its edge: make sure that the edge has the "
+            "new type, too"
         )
 
 
@@ -134,5 +147,15 @@ def _renamed(pattern: str, last_node: str) -> str:
     return series_path(split_series(pattern)[0], last_node)
 
 
-def _names(dependants: Iterable[ContinuousQuery | Pipe | IncomingPipe]) -> str:
-    return ", ".join(dependant.name for dependant in dependants)
+def _names(dependants: Sequence[_Dependant], permissions: Permissions) -> str:
+    names = [dependant.name for dependant in dependants if _may_list(dependant, permissions)]
+    if hidden := len(dependants) - len(names):
+        names.append(f"{'and ' if names else ''}{hidden} that you may not list")
+    return ", ".join(names)
+
+
+def _may_list(dependant: _Dependant, permissions: Permissions) -> bool:
+    if isinstance(dependant, ContinuousQuery):
+        return permissions.has(USE_CQ, ROOT)
+    database = dependant.options.database if isinstance(dependant, Pipe) else dependant.target.path
+    return permissions.has(READ_TIMESERIES, database)

@@ -203,7 +203,8 @@ class Statements:
         if isinstance(statement, sql.ExplainEffects):
             permissions.check(statement.change)
             finder = CatalogReader(self._node, context)
-            effects = await effects_of(statement.change, await finder.sync_meta(), finder, session.rules)
+            state = await finder.sync_meta()
+            effects = await effects_of(statement.change, state, finder, session.rules, permissions)
             return table_answer([("Effect", DataType.TEXT)], [(effect,) for effect in effects])
         if isinstance(statement, sql.Show):
             if isinstance(statement.filter, sql.TimeFilter):

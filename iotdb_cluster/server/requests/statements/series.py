@@ -20,6 +20,7 @@ class SeriesStatements:
         self._rules = update.session.rules
         self._finder = update.finder
         self._deadline = update.deadline
+        self._permissions = update.permissions
         self._warn = update.warn
 
     async def create(self, statement: sql.CreateTimeseries) -> None:
@@ -60,7 +61,8 @@ class SeriesStatements:
         plan = ChangePropertiesPlan(path, before.props, after.props)
         await self._writes.execute(PlanKind.CHANGE_PROPERTIES, path, encode_plan(plan), self._deadline)
         if changes_alias and former_alias:
-            self._warn(effect_of_lost_alias(self._node.cluster.ready_state(), before.path, former_alias))
+            state = self._node.cluster.ready_state()
+            self._warn(effect_of_lost_alias(state, before.path, former_alias, self._permissions))
 
     async def _check_database_of(self, path: str) -> None:
         cluster = self._node.cluster

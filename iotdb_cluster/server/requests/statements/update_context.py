@@ -9,6 +9,7 @@ import structlog
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
+from iotdb_cluster.server.requests.permissions import Permissions
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.statements.dependants import effects_of
 from iotdb_cluster.server.requests.writes import Writes
@@ -31,6 +32,10 @@ class UpdateContext:
     affected: list[str] = field(default_factory=list)
     """For the audit log: the paths that the patterns of the running statement have matched."""
 
+    @property
+    def permissions(self) -> Permissions:
+        return Permissions(self.node, self.session)
+
     def warn(self, text: str) -> None:
         """Add a warning, unless it is empty."""
         if text:
@@ -40,7 +45,8 @@ class UpdateContext:
     @asynccontextmanager
     async def warning_of_dependants(self, statement: SeriesChange) -> AsyncIterator[None]:
         """For the block that executes a statement. If it changes any series, the user learns what follows that."""
-        effects = await effects_of(statement, self.node.cluster.ready_state(), self.finder, self.session.rules)
+        state = self.node.cluster.ready_state()
+        effects = await effects_of(statement, state, self.finder, self.session.rules, self.permissions)
         yield
         if self.affected:
             for effect in effects:
