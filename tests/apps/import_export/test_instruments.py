@@ -6,10 +6,12 @@ import sys
 
 import pytest
 
+from iotdb_cluster.apps.import_export.importer.importer import open_import
+from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.sources import csv_table
 from iotdb_cluster.errors import ValueRefused
 from tests.apps.backup.conftest import Server
-from tests.apps.import_export.rig import ms
+from tests.apps.import_export.rig import Store, ms
 from tests.nodes.rig import one_node
 
 ROWS = "time,co2\n2024-01-10 12:00:00,410.5\n2024-01-10 12:00:01,411.5\n"
@@ -146,3 +148,14 @@ def test_previews_and_data_are_utf_8_in_an_ascii_locale(tmp_path):
         output_of("import", file, "--prefix", "root.lab.d")
         assert "Zoë".encode() in output_of("read", "root.lab.d.who")
         assert "Zoë".encode() in output_of("sql", "--format", "csv", "-e", "SELECT who FROM root.lab.d")
+
+
+@pytest.mark.parametrize("count", [2, 7])
+def test_the_preview_of_line_protocol_has_a_last_row_without_a_line_break(tmp_path, count):
+    file = tmp_path / "run.lp"
+    file.write_text("run x=1i 1700000000\n" * (count - 1) + "run y=2i 1700000001")
+    options = ImportOptions(prefix="root.lab", time_format="s")
+    with open_import({file.name: file}, options, "UTC", Store(), skip_bad=False, unpacked_max_bytes=10**9) as job:
+        (layout,) = job.layouts
+    expected = [["1", ""], ["", "2"]] if count == 2 else [["1"]] * 5
+    assert expected == [row[2:] for row in layout.preview["rows"]]

@@ -103,3 +103,8 @@ def test_the_file_of_a_logger_with_the_same_first_headings_stays_usual(read):
 def test_a_date_must_exist(read, cell):
     with pytest.raises(ValueRefused, match=f"line 3, .* '{cell}' is not of type DATE"):
         read(f"Time,root.p.day(DATE)\n1,2024-02-29\n2,{cell}\n")
+
+
+@pytest.mark.parametrize("headings", ["Time,root.p.x(TEXT)", "Time,Device,x(TEXT)", "Time,Device,x"])
+def test_an_export_without_rows_needs_no_prefix(read, headings):
+    assert {} == read(f"{headings}\n", prefix="").values

@@ -45,6 +45,12 @@ class Piece(NamedTuple):
     policy: str
 
 
+class _ShownRow(NamedTuple):
+    time: str
+    head: str
+    fields: dict[str, str]
+
+
 class _BelowPrefix(DevicePaths):
     """Takes a path in place of the name of a database."""
 
@@ -74,6 +80,7 @@ class LineFile:
         layout = self.layout
         all_devices: set[str] = set()
         bounds: list[int] = []
+        first_rows: list[_ShownRow] = []
         for piece, batch in self._batches():
             rows, where = batch.rows, f"{layout.file}, line"
             if batch.refused and not skip_bad:
@@ -93,7 +100,9 @@ class LineFile:
                 for each in rows.cells()[0]:
                     types = layout.column_types.setdefault(name_of(each.name), [])
                     types[:] = sorted({*types, each.data_type.name})
-                layout.preview = layout.preview or self._preview(rows.take(np.arange(min(PREVIEW_ROWS, len(rows)))))
+                if wanted := min(PREVIEW_ROWS - len(first_rows), len(rows)):
+                    first_rows += self._shown_rows(rows.take(np.arange(wanted)))
+                    layout.preview = _preview(first_rows)
                 layout.below = self._above(piece) if layout.below in ("", self._above(piece)) else ROOT
             told(piece.done, self.size)
         layout.devices, layout.headings = len(all_devices), list(layout.column_types)
@@ -163,16 +172,20 @@ class LineFile:
         of_head = {head: places.setdefault(f"{above} {head_of(head)}", len(places)) for head in set(rows.devices)}
         return list(places), np.array([of_head[head] for head in rows.devices], np.intp)
 
-    def _preview(self, rows: MixedRows) -> dict[str, list[Any]]:
+    def _shown_rows(self, rows: MixedRows) -> list[_ShownRow]:
         fields, *cells = rows.cells()
-        names = list(dict.fromkeys(name_of(each.name) for each in fields))
-        found = [
-            [self._time_text(at), head, *[""] * len(names)]
-            for at, head in zip(rows.times.tolist(), rows.devices, strict=True)
+        shown = [
+            _ShownRow(self._time_text(at), head, {}) for at, head in zip(rows.times.tolist(), rows.devices, strict=True)
         ]
         for row, place, at in zip(*cells, strict=True):
-            found[row][2 + names.index(name_of(fields[place].name))] = rows.text_at(at, fields[place].data_type)
-        return {"columns": ["Time", "Measurement and tags", *names], "rows": found}
+            shown[row].fields[name_of(fields[place].name)] = rows.text_at(at, fields[place].data_type)
+        return shown
 
     def _time_text(self, time: int) -> str:
         return format_timestamp(time, zone_of(self.layout.time_zone), self._precision)
+
+
+def _preview(rows: Sequence[_ShownRow]) -> dict[str, list[Any]]:
+    names = list(dict.fromkeys(name for row in rows for name in row.fields))
+    cells = [[row.time, row.head, *[row.fields.get(name, "") for name in names]] for row in rows]
+    return {"columns": ["Time", "Measurement and tags", *names], "rows": cells}
