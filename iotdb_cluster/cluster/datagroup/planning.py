@@ -124,7 +124,7 @@ class Prepared:
     generations: Named = ()
     """Like `slots`, the generations that the current plan names."""
     budget: SeriesBudget | None = None
-    """None until a plan needs a new series."""
+    """None until a plan may create a series. A batch whose blocks fit the existing series needs no budget."""
 
     def encode(self, plan: Plan) -> bytes:
         return of_generations(self.generations, encode_plan(plan))
