@@ -6,12 +6,14 @@ from math import gcd
 
 from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+from iotdb_cluster.types.clock_changes import change_at
 from iotdb_cluster.types.posix_zones import OFFSET_ZONE, fixed_zone
+from iotdb_cluster.types.recorded_zones import changes_of
 from iotdb_cluster.zone_rules import named_zone, zone_names
 
-_REGULAR_YEARS = range(2012, 2040)
+_REGULAR_SINCE_S = int(datetime(2012, 1, 1, tzinfo=UTC).timestamp())
 
-REGULAR_SINCE_US = int(datetime(_REGULAR_YEARS.start, 1, 1, tzinfo=UTC).timestamp()) * SECOND_US
+REGULAR_SINCE_US = _REGULAR_SINCE_S * SECOND_US
 """Before this time, some zones had offsets with seconds, or changed their clocks a minute after midnight."""
 
 
@@ -38,10 +40,14 @@ def known_zone(name: str) -> str | None:
 @cache
 def zone_step_us(name: str) -> int:
     """Since `REGULAR_SINCE_US`, the days of a zone begin, and its clocks change, at multiples of this length."""
-    zone = fixed_zone(name) or named_zone(name)
-    seasons = [datetime(year, month, 1, tzinfo=UTC) for year in _REGULAR_YEARS for month in (1, 7)]
-    offsets = {int(offset.total_seconds()) for each in seasons if (offset := each.astimezone(zone).utcoffset())}
-    return gcd(HOUR_US, *[offset * SECOND_US for offset in offsets]) if name != "UTC" else DAY_US
+    if name == "UTC":
+        return DAY_US
+    changes = changes_of(fixed_zone(name) or named_zone(name))
+    lengths_s = [change_at(changes, _REGULAR_SINCE_S).offset_s]
+    for change in changes:
+        if change.time_s > _REGULAR_SINCE_S:
+            lengths_s += [change.time_s, change.offset_s]
+    return gcd(HOUR_US, *[length_s * SECOND_US for length_s in lengths_s])
 
 
 @cache

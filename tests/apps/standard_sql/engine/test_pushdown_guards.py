@@ -33,7 +33,7 @@ def test_rows_without_a_partner(plant, sql):
         "SELECT x, y, count(*) FROM (SELECT id AS x, id AS y FROM pump) v GROUP BY ROLLUP (x, y)",
         f"SELECT count(*), max(flow) FILTER (WHERE {LATE}) FROM pump",
         "SELECT p.time FROM pump p ASOF JOIN alarm a USING (id, time)",
-        f"SELECT count(*) FROM pump p JOIN pump q ON {AT_TWO} - q.time >= {AT_TWO} - p.time WHERE p.{LATE}",
+        f"SELECT sum(p.strokes) FROM pump p JOIN pump q ON {AT_TWO} - q.time >= {AT_TWO} - p.time WHERE p.{LATE}",
     ],
 )
 def test_conditions(plant, sql):
@@ -93,3 +93,10 @@ def test_an_integer_is_not_rounded_to_a_real_beside_a_subquery(database):
     )
     assert [] == database.rows("SELECT n FROM m WHERE n = (SELECT max(f) FROM m)")
     assert [] == database.rows("SELECT n FROM m WHERE f IN (SELECT n FROM m)")
+
+
+def test_a_zone_that_changes_its_clocks_within_an_hour(database):
+    """On 4 October 2020, the clocks of Casey went from 00:01 to 03:01."""
+    database.execute("INSERT INTO $.m(time, v) VALUES (1601740830000, 1), (1601740890000, 1)")
+    sql = "SELECT extract(hour FROM time AT TIME ZONE 'Antarctica/Casey'), count(*) FROM m GROUP BY 1 ORDER BY 1"
+    assert [(0, 1), (3, 1)] == database.rows(sql)
