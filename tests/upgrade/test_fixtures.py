@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from tests.apps.backup.conftest import Server
 from tests.nodes.rig import one_node
@@ -57,6 +58,16 @@ def test_a_directory_opens_whole_and_stays_so(number, scenario):
         node.crash(power_loss=True)
     scene.start_all()
     assert scene.expected == scene.content(scene.nodes[-1])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kept", ["log", "files"])
+def test_the_notice_of_a_negative_total_keeps_its_cause(kept):
+    """The content of a fixture lacks the losses of continuous queries."""
+    scene = Opened(f"format8-one-{kept}-killed")
+    scene.start_all()
+    notice = Loss("fed", LossCause.NO_RESTART_ASSUMED, "root.feed_in.d.kwh", 3_000, 3_000)
+    assert (notice,) == scene.nodes[0].node.cluster.state.continuous_queries.losses
 
 
 @pytest.mark.slow
