@@ -11,6 +11,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.schema import DataType
 from tests.process.conftest import wait_for
+from tests.project.followers import Followers
 
 pytestmark = pytest.mark.process
 
@@ -88,10 +89,15 @@ def test_a_file_that_is_damaged_while_its_node_runs_is_pulled_again(cluster_of):
     assert node.process.poll() is None
 
 
-def test_without_another_replica_a_damaged_data_file_stops_the_start_until_it_is_set_aside(cluster_of, run_command):
+def test_without_another_replica_a_damaged_data_file_stops_the_start_until_it_is_set_aside(
+    cluster_of, run_command, tmp_path
+):
     cluster = cluster_of(1, log_keep_entries=20)
     node = cluster.nodes[0]
     write_until_flushed(cluster, node)
+    followers = Followers((node.ip, node.client_port), "root.weather")
+    backup = (str(tmp_path / "backup"), "--node", f"{node.ip}:{node.client_port}")
+    assert 0 == run_command("backup", *backup).returncode
     cluster.stop()
     flip_a_byte(data_files(node)[0])
     cluster.start_node(node)
@@ -109,3 +115,8 @@ def test_without_another_replica_a_damaged_data_file_stops_the_start_until_it_is
     with Session([(node.ip, node.client_port)]) as session:
         (count,) = session.query(f"select count(temperature) from {SERIES.rpartition('.')[0]}")
     assert 0 < count[-1] < len(TIMES)
+
+    assert 0 == run_command("restore", *backup, "--merge").returncode
+    with Session([(node.ip, node.client_port)], dialect="current") as session:
+        assert [(len(TIMES),)] == list(session.query("SELECT count(temperature) FROM root.weather.station"))
+    followers.check()

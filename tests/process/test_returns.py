@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from iotdb_cluster.cli.local.cluster import LocalCluster
+from iotdb_cluster.client.session import Session
 from tests.process.clusters import (
     GROUPS,
     all_written,
@@ -18,6 +19,7 @@ from tests.process.clusters import (
     running,
 )
 from tests.process.conftest import is_alive, wait_for
+from tests.project.followers import Followers
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -29,6 +31,17 @@ def move(names, source, target):
     for name in names:
         if (source / name).exists():
             (source / name).rename(target / name)
+
+
+def followers_with_changes_to_come(cluster):
+    """A DELETE and a write come after the last run of the pipe."""
+    address = (cluster.nodes[0].ip, cluster.nodes[0].client_port)
+    with Session([address], dialect="current") as session:
+        session.execute("INSERT INTO root.plant.d(time, v) VALUES (1, 1.5), (2, 1.5)")
+        followers = Followers(address, "root.plant")
+        session.execute("DELETE FROM root.plant.d.v WHERE time = 1")
+        session.execute("INSERT INTO root.plant.d(time, v) VALUES (3, 2.5), (4, 2.5)")
+    return followers
 
 
 def test_a_seed_node_with_an_empty_directory_is_refused_with_the_way_out(cluster, tmp_path):
@@ -71,6 +84,7 @@ def test_a_dead_initial_member_is_replaced_at_its_own_address_in_a_cluster_of_as
     old = report_of(node).node.identifier
     rows = writers(cluster, GROUPS[:4])
     wait_for(all_written(rows, 10), "rows before")
+    followers = followers_with_changes_to_come(cluster)
     cluster.kill(node)
     conf = str(node.directory / "conf")
     refused = run_command("replace", str(old), "-c", conf)
@@ -97,11 +111,13 @@ def test_a_dead_initial_member_is_replaced_at_its_own_address_in_a_cluster_of_as
     for writer in rows:
         writer.stop()
     check_on_every_member(cluster, rows)
+    followers.check()
 
 
 def test_a_node_with_a_damaged_log_comes_back_as_a_new_one(cluster, run_command):
     node = cluster.add_node()
     wait_for(lambda: has_settled(cluster, 4), "the new node is in")
+    followers = followers_with_changes_to_come(cluster)
     old = report_of(node).node.identifier
     cluster.kill(node)
     segment = max((node.directory / "raft").iterdir(), key=lambda path: path.stat().st_size)
@@ -117,6 +133,7 @@ def test_a_node_with_a_damaged_log_comes_back_as_a_new_one(cluster, run_command)
         assert old != report_of(node).node.identifier
         assert (node.directory / f"left-{old}" / "raft" / segment.name).read_bytes() == data
         assert {old} & set(running(cluster)) == set()
+        followers.check()
     finally:
         cluster.nodes.remove(node)
         leave(cluster, node, run_command)

@@ -10,6 +10,7 @@ from iotdb_cluster.errors import RequestError
 from tests.process.clusters import address, has_settled
 from tests.process.conftest import wait_for
 from tests.process.moving import copying, leader_of
+from tests.project.followers import Followers
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 
@@ -73,9 +74,11 @@ def test_one_machine_becomes_four_with_even_shares_while_nodes_are_killed(cluste
     said = run_command("status", "--meta", address(first)).stdout
     alter = "ALTER DATABASE root.plant WITH DATA_REGION_GROUP_NUM=AUTO"
     assert alter in said, said
+    followers = Followers((first.ip, first.client_port), "root.plant")
     writer = Batches(cluster)
     try:
         with Session([(first.ip, first.client_port)], dialect="current") as session:
+            session.execute("DELETE FROM root.plant.*.v WHERE time < 20")
             session.execute(alter)
         victims = []
 
@@ -101,5 +104,6 @@ def test_one_machine_becomes_four_with_even_shares_while_nodes_are_killed(cluste
             found = {(device, time): value for time, device, value in rows}
             assert writer.acknowledged.items() <= found.items() <= (writer.acknowledged | writer.unknown).items()
             rows = session.query("SELECT count(v), sum(v) FROM root.plant.* ALIGN BY DEVICE")
-            expected = {device: (1_990, pytest.approx(sum(values[10:]))) for device, values in history.items()}
+            expected = {device: (1_980, pytest.approx(sum(values[20:]))) for device, values in history.items()}
             assert expected == {device: (count, total) for device, count, total in rows}
+    followers.check()

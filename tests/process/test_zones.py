@@ -13,6 +13,7 @@ from iotdb_cluster.cli.local.cluster import choose_ports
 from iotdb_cluster.cli.local.stop_node import running_pid
 from iotdb_cluster.client.session import Session
 from tests.process.conftest import is_alive, wait_for
+from tests.project.followers import Followers
 
 pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.usefixtures("no_node_stays"), pytest.mark.timeout(900)]
 
@@ -53,6 +54,9 @@ class Plant:
     def session(self, hosts):
         return Session([(host, self._client_port) for host in hosts], "root", PASSWORD)
 
+    def followers(self):
+        return Followers((HOSTS[0], self._client_port), "root.plant", PASSWORD)
+
     def kill(self, host):
         pid = running_pid(self._directory / host / "data")
         os.kill(pid, signal.SIGKILL)
@@ -71,6 +75,10 @@ def test_all_devices_can_be_written_and_read_without_any_one_room_also_after_a_r
         plant.run(host, "start", "-d")
     with plant.session(HOSTS) as session:
         session.execute("CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM=6")
+        session.insert_rows([(device, 0, ["v"], [0]) for device in DEVICES])
+    followers = plant.followers()
+    with plant.session(HOSTS) as session:
+        session.execute("DELETE FROM root.plant.*.v WHERE time <= 0")
 
     lost = next(node["identifier"] for node in plant.status(HOSTS[0])["nodes"] if node["ip"] == "127.0.1.3")
     plant.kill("127.0.1.3")
@@ -89,6 +97,8 @@ def test_all_devices_can_be_written_and_read_without_any_one_room_also_after_a_r
             ]
         for host in dark:
             plant.run(host, "start", "-d")
+    plant.wait_until_well()
+    followers.check()
 
     # Another program takes the port of a gateway while its node is down.
     plant.run(HOSTS[-1], "stop")

@@ -11,6 +11,7 @@ from iotdb_cluster.apps.pipe.sender import PipeSender
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.controllers.retention import continuous_queries
 from iotdb_cluster.cluster.metagroup.derived.pipe import PipeOptions
+from iotdb_cluster.types.paths import stored_path
 from tests.nodes.rig import wait_for
 
 HOUR_MS = 3_600_000
@@ -20,6 +21,7 @@ COUNTS = "root.counts"
 
 def send_once(address, name, source, target, *, may_adopt=False, password="root"):
     """Run `pipe --once --deletes` between two databases of one cluster. Returns the losses of the pipe."""
+    source = stored_path(source)
     timer = Timer()
     with (
         PipeClient("at the edge", [address], "root", password, source, Pace(timer)) as edge,

@@ -10,6 +10,7 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.formats import FORMAT_7
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.sizes import MIB
+from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
 from tests.sim.cluster.two_sites import TARGET, Site, TwoSites
 
@@ -125,3 +126,17 @@ def test_a_pipe_says_that_its_centre_meets_the_limit_and_sends_everything_afterw
     sites.once()
     assert sites.edge.content() == sites.centre.content()
     assert [] == sites.edge.losses()
+
+
+def test_the_advice_to_delete_series_makes_room_and_keeps_their_results_and_the_centre():
+    scene = Site("root.notes", series_memory_limit_mb=1)
+    scene.put("d.early", [1, 2])
+    scene.put("oven.t", [1])
+    followers = Followers(scene, "root.notes")
+    fill(scene)
+    assert "too many series" in refusal(scene, NEW_SERIES, scene.nodes[0])
+    scene.put("oven.t", [2])
+
+    scene.sql("DELETE TIMESERIES root.notes.d.**")
+    scene.sql(NEW_SERIES)
+    followers.check(gone={("d.early", 1): 1.5, ("d.early", 2): 1.5})

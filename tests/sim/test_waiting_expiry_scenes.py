@@ -21,6 +21,7 @@ from iotdb_cluster.types.formats import FORMAT_4
 from iotdb_cluster.types.plans import SetTtlPlan
 from tests.sim.bugs.fit import FitCheck
 from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
+from tests.sim.cluster.two_sites import Site, TwoSites
 
 pytestmark = pytest.mark.slow
 
@@ -343,11 +344,16 @@ def test_stalled_queries_and_rounds_delay_the_expiry_of_other_databases_by_one_s
 
 def test_after_unset_ttl_a_query_can_be_created_again_at_leisure():
     """It follows "Lost results" in docs/downsampling.md, and a collector writes after each step."""
-    scene = begun()
+    scene = Site("root.raw")
+    sites = TwoSites(scene)
+    scene.sql(FINE)
+    scene.write("d", [scene.start + 25 * COARSE_MS])
+    sites.sleep(6)
 
     def step(statement):
         scene.sql(statement)
         scene.write("d", [scene.now])
+        sites.once(deletes=True)
         scene.come_to_rest()
 
     set_ttl = "SET TTL TO root.raw 15m"
@@ -360,3 +366,6 @@ def test_after_unset_ttl_a_query_can_be_created_again_at_leisure():
     step(set_ttl)
     assert_complete(scene, "root.fine", FINE_MS)
     assert scene.written["d"].keys() - history(scene) == scene.points("root.raw.d").keys()
+    sites.once(deletes=True)
+    assert {("d.s", time): value for time, value in scene.written["d"].items()} == sites.centre.content()
+    assert [] == scene.losses()

@@ -7,6 +7,7 @@ import pytest
 from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.types.formats import FORMAT_5
 from iotdb_cluster.types.report import Report
+from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.moving_scene import MovingScene
 
 pytestmark = pytest.mark.slow
@@ -184,9 +185,16 @@ def test_an_upgraded_cluster_warns_and_its_advice_repairs_the_ring(seed):
         node.start()
         scene.settle()
     scene.run_ms(scene.short_ms)
-    for _ in range(2):
+    scene.sql("CREATE DATABASE root.plant WITH DATA_REGION_GROUP_NUM=6")
+    for device in range(12):
+        scene.sql(f"INSERT INTO root.plant.d{device}(time, v) VALUES (0, 1.5), (1, 1.5), (2, 1.5)")
+    followers = Followers(scene, "root.plant")
+    for turn in range(2):
         if message := scene.warnings().get("zone_holds_majority"):
+            scene.sql(f"DELETE FROM root.plant.** WHERE time = {turn}")
+            scene.sql(f"INSERT INTO root.plant.d{turn}(time, v) VALUES (2, 2.5), (3, 2.5), (4, 2.5)")
             scene.rejoin(scene.at(message.partition("Give ")[2].partition(":")[0]))
+    followers.check()
     scene.assert_survives_each_zone()
 
 

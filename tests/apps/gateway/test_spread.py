@@ -18,6 +18,7 @@ from iotdb_cluster.client.admin.status import ask_cluster
 from iotdb_cluster.client.session import Session
 from tests.apps.gateway.rig import gateway
 from tests.nodes.rig import CALM, logged_in, new_nodes, running, wait_for, wait_until_settled
+from tests.project.followers import Followers
 
 pytestmark = pytest.mark.slow
 
@@ -107,9 +108,13 @@ def test_the_advice_for_a_large_database_of_a_plain_client_evens_the_nodes_out(n
     assert statement in shown_status(nodes)
     assert statement in json.dumps(http.get("/api/cluster").json["cluster"]["databases"])
 
+    followers = Followers(nodes[1].client_address, path)
+    session.execute(f"DELETE FROM {path}.** WHERE time < 10")
+    session.insert_rows([(f"{path}.d{each}", 10 + each, ["v"], [2.5]) for each in DEVICES])
     assert "clients of IoTDB 0.10" in http.post("/rest/v2/nonQuery", {"sql": statement}).json["message"]
     wait_for(lambda: not ask_current_report(nodes[0].meta_address).change, "the database is spread")
     status = ask_cluster(nodes[0].meta_address)
     assert [0.5, 0.5] == pytest.approx([node.share for node in status.nodes], abs=0.1)
     assert all("root.plant-1" in node.storage_groups for node in status.nodes)
     assert "ALTER" not in shown_status(nodes)
+    followers.check()

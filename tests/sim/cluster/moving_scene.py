@@ -127,6 +127,24 @@ class MovingScene(Scene):
             self.run_ms(500)
         raise AssertionError(f"{text}: {found}")
 
+    def rows(self, text: str) -> list[tuple[Any, ...]]:
+        found = self.sql(text)
+        columns = []
+        for column in found.columns:
+            valid = [True] * len(found) if column.valid is None else column.valid.tolist()
+            cells = [cell.decode() if isinstance(cell, bytes) else cell for cell in column.values.tolist()]
+            columns.append([cell if is_valid else None for cell, is_valid in zip(cells, valid, strict=True)])
+        return list(zip(found.times.tolist(), *columns, strict=True))
+
+    def points_below(self, database: str) -> dict[tuple[str, int], Any]:
+        """The value of each series and time. The paths lack the database."""
+        found = {}
+        for _, path, *_ in self.rows(f"SHOW TIMESERIES {database}.**"):
+            device, _, name = path.rpartition(".")
+            series = path[len(database) + 1 :]
+            found |= {(series, time): value for time, value in self.rows(f"SELECT {name} FROM {device}")}
+        return found
+
     def restart_all(self):
         for node in self.nodes:
             node.crash(power_loss=True)

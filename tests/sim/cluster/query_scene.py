@@ -33,15 +33,6 @@ class QueryScene(MovingScene):
     def _settings(self, number: int) -> Settings:
         return replace(super()._settings(number), **self._more_settings)
 
-    def rows(self, text: str) -> list[tuple[Any, ...]]:
-        found = self.sql(text)
-        columns = []
-        for column in found.columns:
-            valid = [True] * len(found) if column.valid is None else column.valid.tolist()
-            cells = [cell.decode() if isinstance(cell, bytes) else cell for cell in column.values.tolist()]
-            columns.append([cell if is_valid else None for cell, is_valid in zip(cells, valid, strict=True)])
-        return list(zip(found.times.tolist(), *columns, strict=True))
-
     def points(self, device: str) -> dict[int, Any]:
         return dict(self.rows(f"SELECT s FROM {device}"))
 

@@ -46,13 +46,7 @@ class Site(QueryScene):
         self.sql(f"DELETE FROM {self.database}.{series} WHERE time >= {first} AND time <= {last}")
 
     def content(self):
-        """The value of each series and time. The paths lack the database."""
-        found = {}
-        for _, path, *_ in self.rows(f"SHOW TIMESERIES {self.database}.**"):
-            device, _, name = path.rpartition(".")
-            series = path[len(self.database) + 1 :]
-            found |= {(series, time): value for time, value in self.rows(f"SELECT {name} FROM {device}")}
-        return found
+        return self.points_below(self.database)
 
     def tag(self, series, value):
         self.sql(f"ALTER TIMESERIES {self.database}.{series} UPSERT TAGS(unit='{value}')")
@@ -127,7 +121,8 @@ class TwoSites:
         self._random = Random("holders")
         self._story = None
         self._resume_at_s = 0.0
-        self.edge.sql(f"CREATE DATABASE {SOURCE}")
+        if self.edge.database not in self.edge.leader().node.cluster.state.databases:
+            self.edge.sql(f"CREATE DATABASE {self.edge.database}")
         self.sleep(0)
 
     def sleep(self, seconds):
