@@ -10,6 +10,7 @@ from iotdb_cluster.types import recorded_zones
 from iotdb_cluster.types.clock_changes import LISTED_S, ClockChange
 from iotdb_cluster.types.formats import FORMAT_7
 from iotdb_cluster.types.recorded_zones import RecordedZone
+from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import QueryScene
 
@@ -48,17 +49,24 @@ class ZoneScene(QueryScene):
     def begin(self):
         self.first_midnight = self.now - (self.now - 8 * HOUR_MS) % DAY_MS - 6 * DAY_MS
         self.write("d", range(self.first_midnight, self.now, HOUR_MS))
-        session = new_session()
-        session.time_zone = ZONE
         for statement in (DAILY, SHIFTS):
-            assert not isinstance(self.attempt(statement, self.nodes[0], session), Exception)
+            self.run_in_zone(statement)
         self.come_to_rest()
         return self
+
+    def run_in_zone(self, statement):
+        session = new_session()
+        session.time_zone = ZONE
+        assert not isinstance(self.attempt(statement, self.nodes[0], session), Exception)
 
     def new_rules(self, hours):
         """Three days ago, the zone has moved its clocks."""
         moved = ClockChange(self.first_midnight // 1_000 + 3 * 86_400 + 7_200, (hours - 8) * 3_600, 0)
         return RecordedZone(ZONE, (ClockChange(LISTED_S.start, -8 * 3_600, 0), moved))
+
+    def restart_and_rest(self):
+        self.restart_all()
+        self.come_to_rest()
 
     def compute_all_again(self):
         self.restart_all()
@@ -87,6 +95,52 @@ def test_past_windows_stay_and_later_ones_follow_the_new_rules(install, hours, o
         (schedule.schedule.end_of(day) - schedule.schedule.start_of(day)) // HOUR_MS for day in (today, today + 1)
     ]
     assert [24 - hours, 24] == lengths
+
+
+@pytest.mark.parametrize("followed", ["root.raw", "root.daily"])
+@pytest.mark.parametrize(("hours", "futile_update"), [(1, None), (-1, None), (1, "2025c")])
+def test_the_advice_for_outdated_rules_moves_the_days_and_stores_none_twice(install, hours, futile_update, followed):
+    """It follows "Lost results" in docs/downsampling.md. The raw points of the first day have expired."""
+    install("2025b", OLD_RULES)
+    scene = ZoneScene().begin()
+    followers = Followers(scene, followed)
+    before = scene.points_below(followed)
+    scene.expire_before("root.raw", scene.first_midnight + DAY_MS - HOUR_MS // 2)
+    scene.come_to_rest()
+    scene.sql("UNSET TTL TO root.raw")
+    assert scene.first_midnight + DAY_MS == min(scene.points("root.raw.d"))
+    expired = dict(before.items() - scene.points_below(followed).items())
+    if futile_update:
+        install(futile_update, OLD_RULES)
+        scene.restart_and_rest()
+        assert futile_update == scene.queries.named("daily").rules.version
+    install("2026b", scene.new_rules(hours))
+    scene.restart_and_rest()
+    (loss,) = scene.queries.losses
+
+    scene.sql("DROP CQ daily")
+    scene.sql(f"DELETE FROM root.daily.d.s WHERE time >= {loss.first}")
+    scene.run_in_zone(DAILY)
+    scene.come_to_rest()
+    starts = [scene.first_midnight + day * DAY_MS - (day > 3) * hours * HOUR_MS for day in range(6)]
+    assert dict(zip(starts, [24, 24, 24, 24 - hours, 24, 24], strict=True)) == scene.points("root.daily.d")
+    followers.check(gone=expired)
+
+
+def test_wrong_days_from_before_the_creation_of_a_query_are_listed_once(install):
+    install("2025b", OLD_RULES)
+    scene = ZoneScene().begin()
+    start_s = scene.first_midnight // 1_000 + 7_200
+    offsets = {LISTED_S.start: -8, start_s: -7, start_s + 4 * 86_400: -8}
+    zone = RecordedZone(ZONE, tuple(ClockChange(time_s, hours * 3_600, 0) for time_s, hours in offsets.items()))
+    install("2026b", zone)
+    scene.restart_and_rest()
+    assert [(1_000 * start_s, 1_000 * start_s + 4 * DAY_MS - 1)] == [loss[-2:] for loss in scene.queries.losses]
+
+    scene.sql("ALTER CQ daily CLEAR LOSSES")
+    install("2026c", zone)
+    scene.restart_and_rest()
+    assert ("2026c", ()) == (scene.queries.named("daily").rules.version, scene.queries.losses)
 
 
 def test_a_leader_with_older_rules_keeps_the_recorded_ones(install):

@@ -29,9 +29,12 @@ def adoption_of_rules(query: ContinuousQuery, precision: Precision, now: int) ->
     old = query.rules or RecordedRules("", COMPARED_S.start, changes_of(zone_of_format_7(query.time_zone)))
     newest = newest_rules(query.time_zone, since_s)
     schedule = statement_of(query, precision).schedule
+    has_local_days = any(length.days or length.months for length in (schedule.unit, schedule.step))
+    has_new_difference = any(differing_times(old.changes, newest.changes, range(old.since_s, since_s)))
     losses = []
-    if any(length.days or length.months for length in (schedule.unit, schedule.step)):
-        for seconds in differing_times(old.changes, newest.changes, range(old.since_s, since_s)):
+    if has_local_days and has_new_difference:
+        # Earlier differences are listed, too. A new query would store their days twice, unless the user deletes them.
+        for seconds in differing_times(old.changes, newest.changes, range(COMPARED_S.start, since_s)):
             first, stop = seconds.start * precision.per_second, seconds.stop * precision.per_second
             losses.append(Loss(query.name, LossCause.OLD_ZONE_RULES, query.time_zone, first, stop - 1))
     return ZoneRulesAdopted(*query.step, old.continued_by(newest), tuple(losses))

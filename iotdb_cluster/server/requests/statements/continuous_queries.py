@@ -47,6 +47,7 @@ from iotdb_cluster.sql.continuous import (
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import ALL_TIMES
+from iotdb_cluster.types.clock_changes import COMPARED_S
 from iotdb_cluster.types.datetimes import time_text
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
@@ -128,7 +129,7 @@ class ContinuousQueryChanges:
             query = query._replace(reach=query.reach._replace(rise_gap=0))
             warnings.append(_SHORT_RISE_GAP)
         if has_rules(query.time_zone) and supports(state.format, Feature.RECORDED_ZONES):
-            query = query._replace(rules=newest_rules(query.time_zone, created // node.precision.per_second))
+            query = query._replace(rules=newest_rules(query.time_zone, COMPARED_S.start))
         targets = await ContinuousQueryRun(node, query).targets()
         has_targets = any(part.copies for part in await targets.bind(range(1)))
         for error in targets.left_out.values():
