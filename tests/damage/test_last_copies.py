@@ -11,7 +11,7 @@ from tests.apps.pipe.rig import SOURCE, TARGET, Command, pipe_line, sending, sit
 from tests.damage.advice import words_of
 from tests.damage.faults import flip
 from tests.nodes.rig import new_nodes, running, wait_for
-from tests.project.followers import Followers, points_below
+from tests.project.followers import COUNTS, Followers, points_below
 
 pytestmark = pytest.mark.slow
 
@@ -77,6 +77,33 @@ def test_keep_spares_the_last_generation_from_before_the_loss(server):
     Path(kept).unlink()
     server.run("backup", "nightly", "--keep", 1)
     assert [5] == generations()
+
+
+def test_a_backup_of_the_stopped_node_has_the_results_of_the_lost_points(server):
+    fill(server)
+    Followers(server.node.client_address, SOURCE)
+    server.node.stop()
+    flip(data_files(server.node)[-1], 0.5)
+    assert 0 == command("check", server.node.directory, "--set-aside").status
+    assert 0 == command("backup", "results", "--from-dir", server.node.directory).status
+    server.node.start()
+    wait_for(lambda: server.node.is_ready, "the node is ready")
+    server.run("restore", "results", "--database", COUNTS, "--as", "root.saved")
+    with server.session() as session:
+        assert {("d.s", 0): 2, ("d.s", DAY_MS): 1} == points_below(session, "root.saved")
+
+
+def test_a_query_computes_a_changed_window_without_the_lost_points_until_they_are_merged(server):
+    fill(server)
+    followers = Followers(server.node.client_address, SOURCE)
+    server.run("backup", "nightly")
+    lose_newest_file(server.node)
+    write(server, f"({DAY_MS + 1}, 4.5), ({DAY_MS + 2}, 5.5)")
+    with server.session() as session:
+        wait_for(lambda: 2 == points_below(session, COUNTS).get(("d.s", DAY_MS)), "the window is computed again")
+    server.run("restore", "nightly", "--merge", "--overwrite", "--at", 1)
+    assert POINTS.items() < points_of(server).items()
+    followers.check()
 
 
 def test_keep_spares_that_generation_and_its_files_even_if_it_is_damaged(server):
