@@ -22,7 +22,7 @@ from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, IdentityStore
 from iotdb_cluster.storage.logstore.journal_reader import read_journal
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
-from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, rescue_advice, set_aside_advice
+from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, advice_after_setting_aside, rescue_advice, set_aside_advice
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 from iotdb_cluster.types.precision import Precision
@@ -30,11 +30,6 @@ from iotdb_cluster.types.precision import Precision
 Logs = dict[GroupId, RecoveredGroup]
 
 _REPAIRED_BY_OTHERS = "other nodes have its points; start the node, and it is repaired"
-
-_AFTER_SETTING_ASIDE = (
-    "next: start the node. Backups, published days and the centres of pipes keep their copy of these rows. "
-    "If a backup has them, 'iotdb-cluster restore BACKUP --merge' adds them"
-)
 
 
 def check_node(directory: Path) -> list[Finding]:
@@ -136,7 +131,7 @@ def set_damaged_aside(directory: Path, findings: Sequence[Finding]) -> list[str]
             f"set aside: {file.directory_path} with {file.rows} rows of {file.database}, now in {directory}/damaged"
         )
         lines.append(f"lost: {rows_of_file(file, precision)}")
-    return [*lines, _AFTER_SETTING_ASIDE] if lines else []
+    return [*lines, advice_after_setting_aside(str(directory))] if lines else []
 
 
 def _precision(disk: RealDisk) -> Precision:

@@ -42,6 +42,16 @@ def set_aside_advice(data_dir: str) -> str:
     )
 
 
+def advice_after_setting_aside(data_dir: str) -> str:
+    """The results of continuous queries may be the last trace of the lost rows."""
+    return (
+        "next: start the node. Backups, published days and the centres of pipes keep their copy of these rows. "
+        "If a backup has them, 'iotdb-cluster restore BACKUP --merge' adds them. If there is no copy, first run "
+        f"'iotdb-cluster backup results --from-dir {_shell_word(data_dir)}', because a continuous query may compute "
+        "its results again without them"
+    )
+
+
 def with_advice(damage: Corruption, data_dir: str) -> Corruption:
     """The damage that has prevented a start, with the command that helps."""
     advice = set_aside_advice if damage.path.endswith(DATA_FILE_SUFFIX) else rescue_advice

@@ -84,8 +84,9 @@ def test_a_backup_of_the_stopped_node_has_the_results_of_the_lost_points(server)
     Followers(server.node.client_address, SOURCE)
     server.node.stop()
     flip(data_files(server.node)[-1], 0.5)
-    assert 0 == command("check", server.node.directory, "--set-aside").status
-    assert 0 == command("backup", "results", "--from-dir", server.node.directory).status
+    done = command("check", server.node.directory, "--set-aside")
+    assert 0 == done.status
+    assert 0 == command(*words_of("backup results", done.out)).status
     server.node.start()
     wait_for(lambda: server.node.is_ready, "the node is ready")
     server.run("restore", "results", "--database", COUNTS, "--as", "root.saved")
