@@ -194,7 +194,8 @@ def _exact_line(first: Values, last: Values, part: Values, length: Values) -> Va
     """The integers at `part / length` of the way from `first` to `last`, rounded towards 0."""
     first, last, part, length = (numbers.astype(object) for numbers in (first, last, part, length))
     scaled = first * length + (last - first) * part
-    return np.where(scaled < 0, -(-scaled // length), scaled // length)
+    rounded: Values = np.where(scaled < 0, -(-scaled // length), scaled // length)
+    return rounded
 
 
 def _fill_dates(column: Column, times: Times, before: Points | None, after: Points | None) -> Column:
