@@ -72,5 +72,11 @@ def test_postgresql_gives_the_recorded_answers():
     assert FILE.read_text().splitlines() == postgres_lines()
 
 
+def test_an_array_of_a_fixed_length_is_no_numeric():
+    sql = "SELECT (coalesce(array_value(1.5), array_value(2.5)))[1]"
+    with closing(Engine(session=None)) as engine, engine.execute(parse(sql)) as rows:
+        assert [(1.5,)] == read(rows)
+
+
 if __name__ == "__main__":
     FILE.write_text("\n".join(postgres_lines()) + "\n")

@@ -70,7 +70,7 @@ def arrow_type_of(name: str) -> pa.DataType:
 
 
 def is_numeric(name: str | None) -> bool:
-    return name is not None and name.startswith(NUMERIC) and not name.endswith("[]")
+    return name is not None and name.startswith(NUMERIC) and not name.endswith("]")
 
 
 def is_inexact(name: str | None) -> bool:
