@@ -68,6 +68,11 @@ def test_aggregates_and_limits(plant, sql):
         "SELECT (SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY x)) FROM (SELECT 2 AS x) r, alarm",
         "SELECT * FROM (SELECT id FROM pump UNION ALL SELECT 'x' COLLATE nocase) v WHERE id = 'A'",
         "SELECT n FROM (SELECT row_number() OVER (PARTITION BY id ORDER BY time) AS n FROM pump) z WHERE n < 0",
+        "SELECT count(*) FROM pump WHERE (time, id) < (NULL, 'a')",
+        f"SELECT count(*) FROM pump WHERE (nullif({AT_TWO}, {AT_TWO}), 'a') > (time, id)",
+        "SELECT count(*) FROM (SELECT (id, flow) AS r FROM pump) v WHERE r IS NOT NULL",
+        "SELECT count(*) FROM (SELECT DISTINCT (id, nullif(id, 'a')) AS r FROM pump) v WHERE r IS NOT NULL",
+        "WITH w(a, b) AS (SELECT id FROM pump) SELECT a FROM w",
     ],
 )
 def test_rare_forms(plant, sql):
@@ -85,14 +90,29 @@ def test_harmless_aliases_and_schemas_keep_the_pushdown(plant, sql, part):
     check(plant, sql, part)
 
 
-def test_an_integer_is_not_rounded_to_a_real_beside_a_subquery(database):
+def test_a_number_is_not_rounded_to_a_real_beside_a_subquery(database):
     database.execute(
         "CREATE TIMESERIES $.m.n WITH DATATYPE=INT32",
         "CREATE TIMESERIES $.m.f WITH DATATYPE=FLOAT",
         f"INSERT INTO $.m(time, n, f) VALUES (1, {2**24 + 1}, {2**24})",
     )
-    assert [] == database.rows("SELECT n FROM m WHERE n = (SELECT max(f) FROM m)")
-    assert [] == database.rows("SELECT n FROM m WHERE f IN (SELECT n FROM m)")
+    large = f"(SELECT {2**24 + 1} AS x) r"
+    sources = [
+        "m WHERE n = (SELECT max(f) FROM m)",
+        "m WHERE f IN (SELECT n FROM m)",
+        "m WHERE n::real = (SELECT max(n) FROM m)",
+        "(SELECT max(f) AS g FROM m) v WHERE g = (SELECT max(n) FROM m)",
+        "(SELECT max(n) AS g FROM m) v WHERE g = (SELECT max(f) FROM m)",
+        f"m, {large} WHERE f = x",
+        f"m, {large} WHERE n::real = x",
+        f"m, {large} WHERE CASE f WHEN x THEN true END",
+        f"m, {large} WHERE x IN (SELECT f FROM m)",
+        f"(SELECT max(f) AS g FROM m) v, {large} WHERE g = x",
+        f"m, (SELECT {2**24}::real AS x) r WHERE n = x",
+        f"m, (SELECT {2**24}.1::numeric(9, 1) AS x) r WHERE f = x",
+    ]
+    assert [] == [source for source in sources if database.rows(f"SELECT 1 FROM {source}")]
+    check(database, "SELECT n FROM m, (SELECT to_timestamp(1) AS t, 5 AS x) r WHERE time >= t AND f > x", "from 1000")
 
 
 def test_a_zone_that_changes_its_clocks_within_an_hour(database):

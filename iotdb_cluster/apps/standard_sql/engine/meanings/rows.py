@@ -11,6 +11,11 @@ from iotdb_cluster.apps.standard_sql.engine.templates import call, filled, funct
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 
+def is_row(node: exp.Expr) -> bool:
+    """True for `(a, b)`. IS NULL looks at its members, but not at those of a column that holds a row."""
+    return isinstance(node, exp.Tuple) or function_name(node) == "row"
+
+
 def _equality(node: exp.EQ | exp.NEQ) -> exp.Expr:
     is_equal = isinstance(node, exp.EQ)
     left, right = node.this, node.expression
@@ -40,7 +45,7 @@ def _equal_rows(left: exp.Expr, right: exp.Expr) -> exp.Expr:
 def _null_test(node: exp.Is) -> exp.Expr:
     """A row is null if all its values are, and it is not null if none is."""
     row = without_parentheses(node.this)
-    if not isinstance(node.expression, exp.Null) or not (isinstance(row, exp.Tuple) or function_name(row) == "row"):
+    if not isinstance(node.expression, exp.Null) or not is_row(row):
         return node
     template = "_0 IS NOT NULL" if node.args.get("negate") else "_0 IS NULL"
     return exp.paren(exp.and_(exp.true(), *[filled(template, value) for value in row.expressions]), copy=False)

@@ -119,6 +119,12 @@ class Bindings:
                 return None
         return None
 
+    def type_of(self, column: exp.Column) -> pa.DataType | None:
+        """None unless the column belongs to one of the user's tables."""
+        relation = self.relation_of(column)
+        table = None if relation is None else self.table_of(relation)
+        return None if table is None else table.schema.field(table.column_named(column.name)).type
+
     def only_relation_of(self, expression: exp.Expr) -> exp.Expr | None:
         """The relation to which all columns of an expression belong, if it has columns."""
         relations = [self.relation_of(column) for column in expression.find_all(exp.Column)]
@@ -183,7 +189,9 @@ class Bindings:
     def _of_cte(self, cte: exp.CTE) -> list[Output] | None:
         outputs = self.outputs(cte.this)
         names = cte.alias_column_names
-        if outputs is None or (names and not all(output.has_known_position for output in outputs)):
+        if outputs is None or len(names) > len(outputs):
+            return None
+        if names and not all(output.has_known_position for output in outputs):
             return None
         return [*map(Output, names), *outputs[len(names) :]]
 

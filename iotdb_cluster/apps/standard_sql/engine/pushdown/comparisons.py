@@ -69,6 +69,10 @@ def _is_one_value(node: exp.Expr) -> bool:
     return isinstance(node, exp.Literal) or (is_constant(node) and node.find(exp.Any, exp.All, exp.Collate) is None)
 
 
+def has_cast_to_real(node: exp.Expr) -> bool:
+    return any(kind.is_type(exp.DType.FLOAT) for kind in node.find_all(exp.DataType))
+
+
 def sides_of(condition: exp.Expr) -> Iterator[tuple[exp.Expr, CompareOp, exp.Expr]]:
     """Each order or equality that a condition implies, once with each operand on the left."""
     pairs: list[tuple[exp.Expr, type[exp.Expr], exp.Expr]] = []

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
+from iotdb_cluster.apps.standard_sql.engine.meanings.rows import is_row
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, Output
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import is_null_with_column, rejects_null, sides_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
@@ -257,7 +258,8 @@ def _value_in(relation: exp.Expr, output: Output, bindings: Bindings) -> exp.Exp
     item = output.item
     if item is None or not is_scalar(item) or bindings.only_relation_of(item) is not relation:
         return None
-    return unqualified(without_parentheses(item))
+    value = without_parentheses(item)
+    return None if is_row(value) else unqualified(value)
 
 
 def _has_widest_type(value: exp.Expr, relation: exp.Expr, bindings: Bindings) -> bool:

@@ -7,8 +7,12 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
+import pyarrow as pa
 from sqlglot import exp
 
+from iotdb_cluster.apps.standard_sql.engine.meanings.places import COMPARISONS
+from iotdb_cluster.apps.standard_sql.engine.meanings.rows import is_row
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import INTEGERS, REAL, is_numeric
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import (
     Bindings,
     Output,
@@ -17,11 +21,13 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import (
     qualifier_of,
     star_of,
 )
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import has_cast_to_real
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     conjuncts,
     has_only,
     has_plain_groups,
     is_comma,
+    is_constant,
     is_plain_star,
     is_repeatable,
     is_scalar,
@@ -35,6 +41,8 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     where_of,
 )
 from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_optional, keeps_right_rows, select_around
+from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import type_and_text
+from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.templates import cast, without_parentheses
 
 _COPIED_NODES_MAX_COUNT = 60
@@ -51,20 +59,21 @@ class _Use(NamedTuple):
     relation: exp.Expr
 
 
-def merge_subqueries(tree: exp.Expr, bindings: Bindings) -> None:
+def merge_subqueries(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
     """Inner subqueries come first, so a chain of them ends as one SELECT."""
     for subquery in reversed(list(tree.find_all(exp.Subquery))):
         outer = select_around(subquery)
         if outer is not None and has_only(subquery, "this", "alias") and isinstance(subquery.this, exp.Select):
-            _Merge(subquery, outer, bindings).run_if_safe()
+            _Merge(subquery, outer, bindings, statement).run_if_safe()
 
 
 class _Merge:
-    def __init__(self, subquery: exp.Subquery, outer: exp.Select, bindings: Bindings) -> None:
+    def __init__(self, subquery: exp.Subquery, outer: exp.Select, bindings: Bindings, statement: Statement) -> None:
         self._subquery = subquery
         self._inner: exp.Select = subquery.this
         self._outer = outer
         self._bindings = bindings
+        self._statement = statement
         self._relations = relations_of(self._inner)
 
     def run_if_safe(self) -> None:
@@ -212,6 +221,8 @@ class _Merge:
                 return False
             if item.find(exp.Column) is None and self._is_aggregated_with_outer_columns(column):
                 return False
+            if is_constant(item) and self._may_meet_a_real(column, outputs) and self._is_narrower_than_double(item):
+                return False
             if id(item) in used:
                 copied_count += sum(1 for _ in item.walk())
             used.add(id(item))
@@ -225,6 +236,26 @@ class _Merge:
         whole = aggregate.parent if isinstance(aggregate.parent, exp.Filter) else aggregate
         relations = [self._bindings.relation_of(each) for each in whole.find_all(exp.Column)]
         return any(relation is None or relation.parent_select is not self._outer for relation in relations)
+
+    def _may_meet_a_real(self, column: exp.Column, outputs: dict[str, Output]) -> bool:
+        """A real is compared with a column of integers or numerics as a double, but with a constant as a real."""
+        for comparison in _comparisons_around(column):
+            columns = comparison.find_all(exp.Column)
+            if has_cast_to_real(comparison) or any(self._may_be_real(each, outputs) for each in columns):
+                return True
+        return False
+
+    def _may_be_real(self, column: exp.Column, outputs: dict[str, Output]) -> bool:
+        is_own = self._bindings.relation_of(column) is self._subquery
+        item = outputs[column.name.lower()].item if is_own else None
+        if item is not None and is_constant(item):
+            return has_cast_to_real(item)
+        kind = self._bindings.type_of(column)
+        return kind is None or kind == pa.float32()
+
+    def _is_narrower_than_double(self, constant: exp.Expr) -> bool:
+        kind = type_and_text(constant, self._statement)[0].removesuffix("[]")
+        return kind == REAL or kind in INTEGERS or is_numeric(kind)
 
     # -- the changes
 
@@ -277,6 +308,15 @@ def _aggregate_around(column: exp.Column) -> exp.Expr | None:
     return None
 
 
+def _comparisons_around(column: exp.Column) -> Iterator[exp.Expr]:
+    node = column.parent
+    while node is not None:
+        is_case_of_value = isinstance(node, exp.Case) and node.this is not None
+        if is_case_of_value or isinstance(node, (*COMPARISONS, exp.Between, exp.In)):
+            yield node
+        node = node.parent
+
+
 def _can_rename(relation: exp.Expr) -> bool:
     """The alias of a function also names its column."""
     is_name = isinstance(relation, exp.Table) and isinstance(relation.this, exp.Identifier)
@@ -293,6 +333,8 @@ def _rename(relation: exp.Expr, name: str) -> None:
 def _with_own_type(item: exp.Expr) -> exp.Expr | None:
     """A copy that keeps its type in any place. A plain constant would take another one, or stand for a position."""
     value = without_parentheses(item)
+    if is_row(value):
+        return None
     if value.is_string:
         return cast(value.copy(), "TEXT")
     if isinstance(value, exp.Literal) and value.is_int and len(value.name) < 10:

@@ -27,7 +27,7 @@ def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
     for select in list(tree.find_all(exp.Select)):
         _drop_star_of_exists(select)
         _drop_needless_outer_joins(select, bindings)
-    merge_subqueries(tree, bindings)
+    merge_subqueries(tree, bindings, statement)
     for select in list(tree.find_all(exp.Select)):
         _fold_constant_conditions(select, statement)
         join_correlated_bounds(select, bindings)

@@ -9,6 +9,7 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.meanings.casts import INEXACT_TYPE
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import name_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
+from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import has_cast_to_real
 from iotdb_cluster.apps.standard_sql.engine.pushdown.early_queries import Runner, run_first
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import has_only
 from iotdb_cluster.apps.standard_sql.engine.statement import INEXACT_MARK
@@ -46,13 +47,13 @@ def _mixes_real_and_integer(node: exp.Subquery, result: pa.Schema, bindings: Bin
     """Beside a subquery, these two are compared as doubles. Beside a constant, the integer would be rounded."""
     condition = node.find_ancestor(exp.In, *_COMPARISONS)
     assert condition is not None
-    kinds = list(result.types)
-    for column in condition.find_all(exp.Column):
-        relation = bindings.relation_of(column) if column.parent_select is condition.parent_select else None
-        table = None if relation is None else bindings.table_of(relation)
-        if table is not None:
-            kinds.append(table.schema.field(table.column_named(column.name)).type)
-    return pa.float32() in kinds and any(map(pa.types.is_integer, kinds))
+    columns = [each for each in condition.find_all(exp.Column) if each.parent_select is condition.parent_select]
+    column_types = [bindings.type_of(each) for each in columns]
+    kinds = [*result.types, *[kind for kind in column_types if kind is not None]]
+    has_real = pa.float32() in kinds or has_cast_to_real(condition)
+    has_integer = any(map(pa.types.is_integer, kinds))
+    # A column of an unknown type may be the other one of the two.
+    return (has_real or has_integer) if None in column_types else (has_real and has_integer)
 
 
 def _is_compared(node: exp.Subquery) -> bool:

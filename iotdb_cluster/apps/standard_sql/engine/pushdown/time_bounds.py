@@ -68,7 +68,7 @@ def possible_times(condition: exp.Expr, table: Table, statement: Statement, *, i
             return _ALL_TIMES
         parts = [possible_times(part, table, statement, is_negated=is_negated) for part in condition.flatten()]
         return _combined(parts, is_choice=is_choice)
-    comparison = comparison_in(condition if is_negated else _of_first_columns(condition))
+    comparison = comparison_in(condition if is_negated else _of_first_columns(condition, statement))
     if comparison is None:
         return _ALL_TIMES
     operators = [NEGATED[operator] if is_negated else operator for operator in comparison.operators]
@@ -97,13 +97,23 @@ def _combined(parts: Sequence[TimeRanges], *, is_choice: bool) -> TimeRanges:
     return common
 
 
-def _of_first_columns(condition: exp.Expr) -> exp.Expr:
+def _of_first_columns(condition: exp.Expr, statement: Statement) -> exp.Expr:
     """`(time, id) > (a, b)` implies `time >= a`. Tools page through a table in this way."""
     for left, operator, right in sides_of(condition):
         if isinstance(left, exp.Tuple) and isinstance(right, exp.Tuple) and left.expressions and right.expressions:
+            firsts = left.expressions[0], right.expressions[0]
+            # In a row, null is the greatest value.
+            if any(is_constant(first) and _may_be_null(first, statement) for first in firsts):
+                return condition
             including = {CompareOp.GT: CompareOp.GTEQ, CompareOp.LT: CompareOp.LTEQ}.get(operator, operator)
-            return compared(left.expressions[0], including, right.expressions[0])
+            return compared(firsts[0], including, firsts[1])
     return condition
+
+
+def _may_be_null(constant: exp.Expr, statement: Statement) -> bool:
+    if _plain_micros(constant) is not None:
+        return False
+    return not truth_of(exp.NullSafeNEQ(this=exp.paren(constant), expression=exp.Null()), statement)
 
 
 def _between_extremes(choice: Comparison, table: Table, statement: Statement) -> TimeRanges:

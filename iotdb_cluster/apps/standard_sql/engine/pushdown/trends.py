@@ -76,7 +76,7 @@ def _of_sum(node: exp.Add | exp.Sub, operand: exp.Expr, inner: Trend, statement:
         trend = trend.reversed()
     if inner.is_number:
         return trend
-    kind, text = _type_and_text(constant, statement)
+    kind, text = type_and_text(constant, statement)
     if kind not in ("INTERVAL", "VARCHAR", "") or _FIXED_INTERVAL.fullmatch(text):
         return trend
     months_us = _MONTH_SLACK_US if has_months(constant, statement) else 0
@@ -141,11 +141,11 @@ def _in_zone(trend: Trend, zone: str | None, statement: Statement) -> Trend:
 
 
 def _interval_text(constant: exp.Expr, statement: Statement) -> str | None:
-    kind, text = _type_and_text(constant, statement)
+    kind, text = type_and_text(constant, statement)
     return text if kind == "INTERVAL" else None
 
 
-def _type_and_text(constant: exp.Expr, statement: Statement) -> tuple[str, str]:
+def type_and_text(constant: exp.Expr, statement: Statement) -> tuple[str, str]:
     """Both are empty for a constant that is null or fails."""
     query = exp.Select(expressions=[call("typeof", constant.copy()), cast(constant.copy(), "TEXT")])
     match statement.evaluate_once(query):

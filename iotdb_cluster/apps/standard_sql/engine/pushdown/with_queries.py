@@ -40,7 +40,8 @@ def _can_move_to(use: exp.Table, cte: exp.CTE, bindings: Bindings) -> bool:
         return False
     if not isinstance(cte.this, exp.Query) or not is_repeatable(cte.this) or not bindings.is_self_contained(cte):
         return False
-    if use.alias_column_names and cte.alias_column_names:
+    # DuckDB lets a WITH query have more names than columns, but not a subquery.
+    if cte.alias_column_names and (use.alias_column_names or bindings.outputs(use) is None):
         return False
     own = {id(inner) for inner in cte.this.find_all(exp.CTE)}
     for node in cte.this.find_all(exp.Table):
