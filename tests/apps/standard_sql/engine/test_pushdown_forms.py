@@ -130,6 +130,8 @@ def test_buckets(plant, bucket, seconds):
         (f"SELECT * FROM ({NUMBERED}) z WHERE n <= 3", "newest rows: 3 of each device"),
         (f"SELECT * FROM ({NUMBERED}) z WHERE n > 1", "all; columns"),
         ("SELECT DISTINCT ON (id) * FROM pump ORDER BY id, time", "oldest rows: 1 of each device"),
+        ("SELECT DISTINCT ON (id) * FROM pump WHERE id = 'x' ORDER BY id, time", "0 of 4"),
+        (f"SELECT * FROM ({NUMBERED}) z WHERE n <= 3 AND id = 'x'", "0 of 4"),
         ("SELECT extract(epoch FROM time) AS time FROM pump ORDER BY time DESC LIMIT 2", "newest rows: 2;"),
         ("SELECT time::date AS d, id, time FROM pump ORDER BY d DESC, id, time LIMIT 2", "newest windows"),
         ("SELECT time::timestamp AS t FROM pump WHERE id = 'c' ORDER BY t DESC LIMIT 2", "times: from"),

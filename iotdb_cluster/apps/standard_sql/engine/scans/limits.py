@@ -66,7 +66,7 @@ def parts_with_enough_rows(limit: RowLimit, selection: Selection, reader: NodeRe
     The nodes limit the rows of all devices together. So the times of these rows show which devices have enough of
     them. The others have stopped earlier or write less often, and are asked again, half of them at a time.
     """
-    pending = [selection.devices]
+    pending = [] if selection.is_empty else [selection.devices]
     while pending:
         part = replace(selection, devices=pending.pop())
         wanted_count = 2 * limit.count * len(part.devices)
