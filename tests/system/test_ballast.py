@@ -7,6 +7,7 @@ import pytest
 
 from iotdb_cluster.system.ballast import BALLAST_FILE, SLACK_BYTES, Ballast
 from iotdb_cluster.types.sizes import MIB
+from tests.thread_patches import patch_for_this_thread
 
 
 @pytest.fixture
@@ -74,7 +75,7 @@ def quota(monkeypatch):
             raise OSError(errno.EDQUOT, "refused")
         allocate(descriptor, offset, count)
 
-    monkeypatch.setattr(os, "posix_fallocate", limited)
+    patch_for_this_thread(monkeypatch, os, "posix_fallocate", limited)
     return limit
 
 
@@ -130,7 +131,7 @@ def test_a_ballast_that_cannot_be_shortened_is_deleted_and_allocated_again(balla
     def refuse(*_, **__):
         raise OSError(errno.EDQUOT, "refused")
 
-    monkeypatch.setattr(os, "fsync", refuse)
+    patch_for_this_thread(monkeypatch, os, "fsync", refuse)
     assert ballast.give_up(MIB)
     assert 3 * MIB == ballast.size()
 
@@ -139,7 +140,7 @@ def test_a_file_system_that_cannot_allocate_gets_no_ballast_and_is_trusted_again
     def refuse(*_):
         raise OSError(errno.EOPNOTSUPP, "not supported")
 
-    monkeypatch.setattr(os, "posix_fallocate", refuse)
+    patch_for_this_thread(monkeypatch, os, "posix_fallocate", refuse)
     assert not ballast.grow_to(64 * MIB)
     ballast.with_room(failing(errno.ENOSPC))
     ballast.probe(32 * MIB)

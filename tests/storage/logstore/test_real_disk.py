@@ -18,6 +18,7 @@ from iotdb_cluster.system.ballast import BALLAST_FILE, SLACK_BYTES
 from iotdb_cluster.types.disk import AppendFile, Disk
 from iotdb_cluster.types.identity import GroupId
 from tests.storage.logstore.journal_world import SMALL, entries_from
+from tests.thread_patches import patch_for_this_thread
 
 PROJECT = Path(__file__).parents[3]
 
@@ -120,7 +121,7 @@ def test_every_write_and_rename_is_synced_with_its_directory(disk: RealDisk, mon
     def recording_fsync(descriptor: int) -> None:
         synced.append(os.path.relpath(os.readlink(f"/proc/self/fd/{descriptor}"), disk.root))
 
-    monkeypatch.setattr(os, "fsync", recording_fsync)
+    patch_for_this_thread(monkeypatch, os, "fsync", recording_fsync)
     disk.write_durably("data/7/manifest", b"1")
     assert [".", "data", "data/7/manifest.tmp", "data/7"] == synced
     synced.clear()
@@ -140,7 +141,11 @@ def test_opening_a_directory_syncs_what_an_earlier_process_left(
     (tmp_path / "data" / "renamed").write_bytes(b"x")
     os.mkfifo(tmp_path / "data" / "pipe")
     synced: list[str] = []
-    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.readlink(f"/proc/self/fd/{descriptor}")))
+
+    def recording_fsync(descriptor: int) -> None:
+        synced.append(os.readlink(f"/proc/self/fd/{descriptor}"))
+
+    patch_for_this_thread(monkeypatch, os, "fsync", recording_fsync)
     RealDisk(tmp_path).close()
     wanted = [str(tmp_path / "data" / "renamed"), str(tmp_path / "data"), str(tmp_path)]
     assert wanted == [path for path in synced if not path.endswith("lock")]
@@ -186,7 +191,7 @@ def test_a_failed_sync_is_never_tried_again(disk: RealDisk, monkeypatch: pytest.
         calls.append(descriptor)
         raise OSError(5, "Input/output error")
 
-    monkeypatch.setattr(os, "fdatasync", failing)
+    patch_for_this_thread(monkeypatch, os, "fdatasync", failing)
     with pytest.raises(StorageFailure, match="Input/output error"):
         file.sync()
     monkeypatch.undo()
@@ -206,7 +211,7 @@ def refuse_one_write(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(os, "pwrite", write)
         raise OSError(errno.EDQUOT, "Disk quota exceeded")
 
-    monkeypatch.setattr(os, "pwrite", refusing)
+    patch_for_this_thread(monkeypatch, os, "pwrite", refusing)
 
 
 def test_a_refused_write_gets_room_whatever_statvfs_says(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -224,7 +229,12 @@ def test_a_refused_write_is_not_repeated_if_an_earlier_one_was_lost(
     """On NFS, the refusal may be that of the earlier write. Only another opening of the file still reports it."""
     writers: set[int] = set()
     write = os.pwrite
-    monkeypatch.setattr(os, "pwrite", lambda descriptor, *rest: writers.add(descriptor) or write(descriptor, *rest))
+
+    def recording_write(descriptor: int, data: bytes, at: int) -> int:
+        writers.add(descriptor)
+        return write(descriptor, data, at)
+
+    patch_for_this_thread(monkeypatch, os, "pwrite", recording_write)
     file = disk.append("log")
     file.write(b"one")
     refuse_one_write(disk, monkeypatch)
@@ -233,7 +243,7 @@ def test_a_refused_write_is_not_repeated_if_an_earlier_one_was_lost(
         if descriptor not in writers:
             raise OSError(errno.EDQUOT, "Disk quota exceeded")
 
-    monkeypatch.setattr(os, "fdatasync", sync)
+    patch_for_this_thread(monkeypatch, os, "fdatasync", sync)
     with pytest.raises(StorageFailure, match="quota"):
         file.write(b"two")
     with pytest.raises(StorageFailure, match="failed before"):
@@ -241,8 +251,8 @@ def test_a_refused_write_is_not_repeated_if_an_earlier_one_was_lost(
 
 
 def test_a_write_that_the_system_takes_in_pieces_is_whole(disk: RealDisk, monkeypatch: pytest.MonkeyPatch) -> None:
-    write = os.write
-    monkeypatch.setattr(os, "write", lambda descriptor, data: write(descriptor, bytes(data)[:3]))
+    write = os.pwrite
+    patch_for_this_thread(monkeypatch, os, "pwrite", lambda descriptor, data, at: write(descriptor, data[:3], at))
     file = disk.append("log")
     file.write(b"0123456789")
     assert b"0123456789" == disk.read("log")
@@ -260,9 +270,9 @@ def test_a_durable_write_is_whole_and_synced_whatever_the_file_system_takes_at_o
             raise OSError(errno.EOPNOTSUPP, "unknown flag")
         return write(descriptor, (buffers[0][:taken],), offset)
 
-    monkeypatch.setattr(os, "pwritev", write_some)
+    patch_for_this_thread(monkeypatch, os, "pwritev", write_some)
     monkeypatch.setattr(os, "RWF_DSYNC", flag, raising=False)
-    monkeypatch.setattr(os, "fdatasync", syncs.append)
+    patch_for_this_thread(monkeypatch, os, "fdatasync", syncs.append)
     file = disk.append("log")
     file.write(b"before ")
     file.write_durably(b"0123456789")
@@ -275,7 +285,7 @@ def test_a_durable_write_is_synced_by_a_python_without_the_flag(
 ) -> None:
     monkeypatch.delattr(os, "RWF_DSYNC", raising=False)
     syncs: list[int] = []
-    monkeypatch.setattr(os, "fdatasync", syncs.append)
+    patch_for_this_thread(monkeypatch, os, "fdatasync", syncs.append)
     file = disk.append("log")
     file.write_durably(b"0123456789")
     assert b"0123456789" == disk.read("log")
