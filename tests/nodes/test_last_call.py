@@ -2,8 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.protocol.rpc.connection import Connection
-from tests.nodes.rig import CLUSTER, RPC, one_node, refused, stock
+from tests.nodes.rig import CLUSTER, RPC, one_node, refused, stock, wait_for
 
 
 @pytest.fixture(scope="module")
@@ -14,7 +13,10 @@ def node(tmp_path_factory):
 
 def stop_serving(node):
     """The state of a connection whose next call arrives just as the node begins to stop."""
-    connections: list[Connection] = [each for server in node._process._servers for each in server._connections]
+    # The connection of an earlier test may end meanwhile.
+    connections = [each for server in node._process._servers for each in list(server._connections)]
+    # A thread that has not finished its last response would wait only briefly for the next call.
+    wait_for(lambda: not any(each._is_answering for each in connections if not each.closing), "all are idle")
     for connection in connections:
         connection.closing = True
 

@@ -107,7 +107,7 @@ def test_a_user_runs_one_costly_query_at_a_time_and_cheap_ones_beside_it(node, r
     monkeypatch.setattr(statement_cost, "COSTLY_CPU_S", 0.05)
     with current_session(node) as first, current_session(node, configuration=IMPATIENT) as second:
         send(first, ENDLESS)
-        wait_for(lambda: any(permit.cost.is_costly for permit in permits._taken), "the first query has become costly")
+        wait_for(lambda: any(permit.cost.is_costly for permit in list(permits._taken)), "the first query is costly")
         assert TRY_AGAIN == second.run(ENDLESS.replace(str(10**18), str(10**17))).status.code
         assert ROWS == len(list(root.query(SELECT)))
     wait_for(lambda: not permits._taken, "the first query has ended")

@@ -31,7 +31,6 @@ from tests.storage.timeseries.world import TIMES, World
 NO_SUMS = frozenset(Function) - {Function.SUM, Function.AVG, Function.EXTREME}
 EITHER_ZERO = {Function.MIN_VALUE, Function.MAX_VALUE, Function.EXTREME}
 """0.0 and -0.0 are equal, so either may be the result."""
-EVERY = dict.fromkeys(NUMBERS, frozenset(Function))
 
 
 def same(one: SeriesAggregates, other: SeriesAggregates, functions: frozenset[Function]) -> None:
