@@ -142,6 +142,13 @@ class Cluster(System):
             raise AssertionError(f"{sql} was answered with {answer}")
         return took_ms
 
+    def required_query_ms(self, sql: str, expected: ArrayLike | Callable[[pa.Table], bool]) -> float:
+        """As `query_ms`, for a time that goes into a sum or a ratio."""
+        took_ms = self.query_ms(sql, expected)
+        if took_ms is None:
+            raise SystemExit(f"{self.name} refuses {sql}: run this workload beside a later release")
+        return took_ms
+
     def flush(self) -> None:
         """Write the points in memory to files, and wait for the compactions that follow."""
         self.session.execute("FLUSH")

@@ -54,7 +54,7 @@ def _cpu_ms(cluster: Cluster, values: np.ndarray) -> tuple[dict[str, float], dic
         "SELECT LAST": ("SELECT LAST * FROM root.plant.* WHERE time > {}", values[..., -1].T),
     }
     rounds = {
-        name: [cluster.query_ms(form.format(number), expected) or 0 for number in range(ROUNDS)]
+        name: [cluster.required_query_ms(form.format(number), expected) for number in range(ROUNDS)]
         for name, (form, expected) in questions.items()
     }
     return {name: min(own) for name, own in rounds.items()}, {name: own[0] for name, own in rounds.items()}

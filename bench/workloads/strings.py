@@ -106,12 +106,12 @@ def _last_values(cluster: Cluster, field: str, values: np.ndarray, number: int) 
     def is_right(answer: pa.Table) -> bool:
         return answer.sort_by("Timeseries")["Value"].to_pylist() == list(map(str, values[:, -1]))
 
-    return cluster.query_ms(f"SELECT LAST {field} FROM root.plant.press.* WHERE time > {number}", is_right) or 0
+    return cluster.required_query_ms(f"SELECT LAST {field} FROM root.plant.press.* WHERE time > {number}", is_right)
 
 
 def _one_event(cluster: Cluster, texts: list[str], row: int) -> float:
     sql = f"SELECT event FROM root.events.log{len(texts)} WHERE time = {_time_of(row)}"
-    return cluster.query_ms(sql, lambda answer: answer.columns[-1].to_pylist() == [texts[row]]) or 0
+    return cluster.required_query_ms(sql, lambda answer: answer.columns[-1].to_pylist() == [texts[row]])
 
 
 QUESTIONS: dict[str, Question] = {

@@ -37,5 +37,5 @@ def _measure(run: Run, cluster: Cluster, case: str, devices: int, points: int) -
         "count of all": ("SELECT count(s0) FROM root.plant.** GROUP BY LEVEL = 1", [[points]]),
     }
     for name, (sql, expected) in queries.items():
-        total_ms = sum(cluster.query_ms(sql, expected) or 0 for _ in range(ROUNDS))
+        total_ms = sum(cluster.required_query_ms(sql, expected) for _ in range(ROUNDS))
         run.add(f"{name}, {case}, CPU ms", cluster, total_ms / ROUNDS)

@@ -71,7 +71,7 @@ def newest(run: Run) -> None:
             cluster.session.insert_table(table, prefix="root.plant")
             sql = f"SELECT x FROM root.plant.shaker WHERE time >= {times[0]}"
             if number >= len(values) - ROUNDS:
-                times_ms.append(cluster.query_ms(sql, batch) or 0)
+                times_ms.append(cluster.required_query_ms(sql, batch))
         run.add("from memory, CPU ms", cluster, float(np.median(times_ms)))
         cluster.flush()
         run.add("from files, CPU ms", cluster, float(np.median([cluster.query_ms(sql, batch) for _ in range(ROUNDS)])))
