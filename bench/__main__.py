@@ -30,10 +30,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
         parser.error(f"--runs {options.runs}: give 1 or more")
     for name in options.workloads:
         for other in options.beside:
-            kind, colon, number = other.partition(":")
+            kind, colon, argument = other.partition(":")
             if kind not in WORKLOADS[name].beside:
                 parser.error(f"{name} cannot run beside {other}; choose from: {', '.join(WORKLOADS[name].beside)}")
-            if (kind in BESIDE) == bool(colon) or (colon and not number.isdigit()):
+            if (kind in BESIDE) == bool(colon) or (colon and kind != "python" and not argument.isdigit()):
                 parser.error(f"--beside {other}: write one of {', '.join(BESIDE)}")
     for name in options.workloads:
         results = []
@@ -70,9 +70,8 @@ def _parser() -> argparse.ArgumentParser:
 def _measure(name: str, options: argparse.Namespace, directory: Path) -> Result:
     workload, machine = WORKLOADS[name], about(directory)
     systems = [Cluster(directory / f"nodes{count}", count) for count in options.nodes or workload.nodes]
-    systems += [
-        system_of(other, directory / other.replace(":", ""), workload.release_nodes) for other in options.beside
-    ]
+    for number, other in enumerate(options.beside):
+        systems.append(system_of(other, directory / f"other{number}", workload.release_nodes))
     run = Run(systems, options.scale, options.seconds, options.only)
     with ExitStack() as running:
         for system in systems:

@@ -29,7 +29,7 @@ class Run:
 
     @property
     def clusters(self) -> Iterator[Cluster]:
-        """The systems that run this release or an earlier one."""
+        """The systems that run this release or an earlier one, on any interpreter."""
         return (system for system in self.systems if isinstance(system, Cluster))
 
     def scaled(self, count: int, least: int = 1) -> int:

@@ -3,6 +3,8 @@
 import os
 import re
 import shutil
+import subprocess
+import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, chdir
@@ -191,3 +193,22 @@ class EarlierRelease(Cluster):
             # Not `start_on_free_ports`: it requires a `pg_port`, and would write that setting again.
             self.local.start()
         self.local.wait_until_ready()
+
+
+class OtherPython(Cluster):
+    """Nodes of this release on another interpreter, which has the project's dependencies."""
+
+    def __init__(self, directory: Path, interpreter: str, nodes: int) -> None:
+        if shutil.which(interpreter) is None:
+            raise SystemExit(f"python:{interpreter} is no program: name the bin/python of a virtual environment")
+        super().__init__(directory, nodes)
+        self._interpreter = interpreter
+        command = [interpreter, "-c", "import sys; print(*sys.version_info[:2], sep='.')"]
+        self.name = f"{self.name} on Python {subprocess.check_output(command, text=True).strip()}"
+
+    def _start_nodes(self) -> None:
+        with (
+            patch.object(sys, "executable", self._interpreter),
+            patch.dict(os.environ, PYTHONPATH=str(self.source_directory)),
+        ):
+            super()._start_nodes()

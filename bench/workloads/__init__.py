@@ -43,7 +43,7 @@ class Workload(NamedTuple):
     nodes: tuple[int, ...] = (1,)
     beside: tuple[str, ...] = ("release",)
     release_nodes: int = 1
-    """The size of the cluster of an earlier release."""
+    """The size of the cluster of an earlier release, or on another interpreter."""
 
     @property
     def summary(self) -> str:
@@ -53,13 +53,13 @@ class Workload(NamedTuple):
 WORKLOADS = {
     "records": Workload(writes.records, (1, 3), ("release", "iotdb")),
     "lines": Workload(writes.lines, (1, 3), ("release", "influxdb", "questdb")),
-    "senders": Workload(senders.senders, (1, 3), ("release", "influxdb")),
+    "senders": Workload(senders.senders, (1, 3), ("release", "python", "influxdb")),
     "repeated": Workload(writes.repeated, beside=("release", "iotdb")),
     "rows": Workload(writes.rows, (1, 3), ("release", "etcd")),
-    "costs": Workload(costs.costs),
+    "costs": Workload(costs.costs, beside=("release", "python")),
     "mqtt": Workload(mqtt.mqtt, beside=()),
     "pipe": Workload(pipes.pipe, beside=()),
-    "dashboard": Workload(queries.dashboard, beside=("release", "iotdb")),
+    "dashboard": Workload(queries.dashboard, beside=("release", "python", "iotdb")),
     "queries": Workload(queries.queries),
     "forms": Workload(forms.forms),
     "drawn": Workload(drawn.drawn),

@@ -205,6 +205,7 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
         "weighted --beside duckdb",
         "records --nodes 1 --only kinds",
         "senders --nodes 1 --only changed",
+        "costs --only single --beside python:.venv/bin/python",
     ],
 )
 def test_a_small_run_prints_its_table(workload):
