@@ -8,6 +8,7 @@ import pytest
 
 from iotdb_cluster.errors import RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
+from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
 from iotdb_cluster.server.query.scan.sources import LocalRows
 from iotdb_cluster.server.query.show.series_rows import SeriesRows
 from iotdb_cluster.storage.timeseries.parquet.reader import FileReader
@@ -200,6 +201,27 @@ def test_of_each_device_only_the_first_rows_are_read(node, session, database, po
         found = current.rows(f"SELECT s FROM {database}.* {clauses} ALIGN BY DEVICE")
     assert [[time, f"{database}.d{number}".encode(), time] for time, number in expected] == found
     assert sum(points_read) <= 24
+
+
+@pytest.mark.parametrize("series_count", [1, 10])
+@pytest.mark.parametrize(("late_minutes", "range_count"), [([], 1), ([10**7], 3)])
+def test_the_newest_rows_are_read_in_a_range_of_the_right_length(
+    node, session, database, monkeypatch, series_count, late_minutes, range_count
+):
+    """Each range opens all series again. The distance to a point in the far future is not taken for the step."""
+    opened = []
+    read = ReverseScan._all_rows
+    monkeypatch.setattr(ReverseScan, "_all_rows", lambda scan, *span: opened.append(span) or read(scan, *span))
+    times = [60_000 * minute for minute in (*range(300), *late_minutes)]
+    packed = struct.pack(f">{len(times)}q", *times)
+    names, types = [f"s{number}" for number in range(series_count)], [int(DataType.INT64)] * series_count
+    answer = session.insert_batch(f"{database}.d", names, types, len(times), packed, packed * series_count)
+    assert 200 == code(answer.status)
+    with current_session(node) as current:
+        found = current.rows(f"SELECT * FROM {database}.d ORDER BY TIME DESC LIMIT 5")
+    assert times[:-6:-1] == [row[0] for row in found]
+    assert range_count == len(opened)
+    assert all(last - first < 60_000 * 60 for first, last in opened)
 
 
 def test_show_builds_only_the_rows_that_the_limit_leaves(press, monkeypatch):

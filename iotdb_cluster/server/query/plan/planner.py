@@ -3,19 +3,16 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 
 from iotdb_cluster.server.query.aggregate.aggregate_plan import AggregatePlan
-from iotdb_cluster.server.query.aggregate.aggregate_scan import aggregate_once
 from iotdb_cluster.server.query.aggregate.fill_at_time import filled_row
 from iotdb_cluster.server.query.aggregate.select_last import MANY_SERIES, LastSeries, rows_of_few, rows_of_many
 from iotdb_cluster.server.query.answer import Answer
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.functions.evaluation import Layout, needs_all_rows
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
-from iotdb_cluster.server.query.functions.partial_aggregates import Function, PartialAggregates
 from iotdb_cluster.server.query.functions.sql_types import kind_of, stored_as
-from iotdb_cluster.server.query.functions.windows import Grid
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.operators.evaluate import evaluate, filter_rows
 from iotdb_cluster.server.query.operators.fill import fill_gaps
@@ -36,19 +33,19 @@ from iotdb_cluster.server.query.plan.by_device import DeviceBatches
 from iotdb_cluster.server.query.plan.class_binder import ClassBinder
 from iotdb_cluster.server.query.plan.device_scopes import DeviceScopes, device_scopes
 from iotdb_cluster.server.query.plan.explain import explain
+from iotdb_cluster.server.query.plan.last_rows import LastRows
 from iotdb_cluster.server.query.plan.row_order import RowOrder
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
-from iotdb_cluster.server.query.predicates import PointFilters, all_of, time_range
+from iotdb_cluster.server.query.predicates import all_of, time_range
 from iotdb_cluster.server.query.rows import DataTypes, Rows, empty_rows
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
-from iotdb_cluster.server.query.scan.reverse_scan import LastRow, ReverseScan
+from iotdb_cluster.server.query.scan.reverse_scan import ReverseScan
 from iotdb_cluster.server.query.scan.series_runs import RunFinder, SeriesRun, in_batches, without_repeats
 from iotdb_cluster.server.query.scan.sources import Sources
 from iotdb_cluster.server.query.selection import Catalog, KnownSeries
 from iotdb_cluster.sql.expressions import text_of
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import FillMethod, Query, SortBy
-from iotdb_cluster.storage.columns.filters import time_bounds
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.devices import SCAN_MAX_LIMIT, RowLimit
 from iotdb_cluster.types.mixed_numbers import common_type
@@ -57,9 +54,6 @@ from iotdb_cluster.types.schema import DataType
 
 MayRead = Callable[[str], bool] | None
 Require = Callable[[Iterable[str]], None]
-
-_SCOPES_TOGETHER = 1_000
-"""So many devices are measured at once. Calls to other nodes take a limited number of series."""
 
 _LAST_PLACES = {"time": None, "timeseries": 0, "value": 1, "datatype": 2}
 """The columns by which ORDER BY can sort the rows of SELECT LAST. None is the time."""
@@ -199,7 +193,7 @@ class _Plan:
         self._aggregates = AggregatePlanner(bound, sources)
         self._needed_rows = None if query.limit is None or query.fill else query.offset + query.limit
         """How many of the first rows the answer needs. None means all, as FILL may."""
-        self._last_rows: dict[Scope, LastRow | None] = {}
+        self._last_rows = LastRows(sources, bound.times)
 
     def last_points(self) -> RowStream:
         """SELECT LAST."""
@@ -378,34 +372,11 @@ class _Plan:
         return not scope.labels or (self._needed_rows is not None and scope.where is None)
 
     def _backwards(self, scope: Scope, scopes: Sequence[Scope], types: DataTypes) -> RowStream:
-        async def last_until(time: int) -> LastRow | None:
-            if time < GREATEST_TIME:
-                return (await self._last_rows_of([scope], time))[scope]
-            if scope not in self._last_rows:
-                first = scopes.index(scope)
-                self._last_rows |= await self._last_rows_of(scopes[first : first + _SCOPES_TOGETHER], time)
-            return self._last_rows[scope]
-
         def between(first: int, last: int) -> RowStream:
             return self._plain(scope, types, None, (first, last))
 
+        last_until = partial(self._last_rows.last_until, scope, scopes)
         return Limit(ReverseScan(types, between, last_until, self._context, self._needed_rows), 0, self._needed_rows)
-
-    async def _last_rows_of(self, scopes: Sequence[Scope], until: int) -> dict[Scope, LastRow | None]:
-        """The last row of each scope up to a time. To find those of many scopes takes about as long as for one."""
-        bounds = [time_bounds(PointFilters(all_of(self._bound.times, scope.pushed[0])).of(0)) for scope in scopes]
-        times = time_range(min(first for first, _ in bounds), min(until, max(last for _, last in bounds)))
-        plan = AggregatePlan.of_each([each for scope in scopes for each in scope.series], Function.MAX_TIME)
-        aggregates = await aggregate_once(self._sources, plan, times, Grid(1))
-        every = (aggregates[position].alone for position in range(len(plan.series)))
-        return {scope: _last_row(islice(every, len(scope.series))) for scope in scopes}
-
-
-def _last_row(series: Iterable[PartialAggregates]) -> LastRow | None:
-    """The last points of some series may come with some earlier ones, which tell how frequent they are."""
-    found = [(int(each.max_time[0]), int(each.min_time[0]), int(each.count[0])) for each in series if each.count[0]]
-    steps = [(last - first) // (count - 1) for last, first, count in found if count > 1]
-    return LastRow(max(found)[0], min(steps, default=1)) if found else None
 
 
 def _type_of_key(scopes: Sequence[Scope], place: int) -> DataType:
