@@ -227,13 +227,14 @@ def test_the_history_of_another_device_does_not_cost_the_result_of_a_cut_window(
         server.sql(f"INSERT INTO root.raw.other(time, v) VALUES ({start}, 1), ({start + HOUR}, 4)")
         merge("--database", "root.raw")
         merge("--database", "root.sums")
-        server.sql(query)
+        # Only a stored result can be frozen. A late point would give a window without one its first result.
+        server.sql(f"INSERT INTO root.sums.other(time, v) VALUES ({start}, 1.0)", query)
         wait_for(lambda: (start + HOUR, 4) in server.sql(other_sums), "the query has run")
         server.sql(f"INSERT INTO root.raw.other(time, v) VALUES ({start}, 5), ({start + HOUR}, 6)")
         wait_for(lambda: (start + HOUR, 6) in server.sql(other_sums), "the query has run again")
     assert [(start, 3)] == server.sql(SUMS)
     # If one rule must cover both devices, the window of the other one counts as cut, too.
-    assert bool(rules_max_count) == ((start, 5) in server.sql(other_sums))
+    assert [(start, 5 if rules_max_count else 1), (start + HOUR, 6)] == server.sql(other_sums)
 
 
 def test_a_dropped_target_gets_the_results_of_expired_points_back(server, dest, merge):
