@@ -60,9 +60,9 @@ def running_on_small_disks(cluster, kind="ext4"):
         yield
 
 
-def fill(directory):
+def fill(directory, name=OTHER_FILE):
     """Take all free space, also what the file system gives back only when it has placed the earlier writes."""
-    with open(directory / OTHER_FILE, "ab", buffering=0) as file:
+    with open(directory / name, "ab", buffering=0) as file:
         for size in (MIB, 4096, 4096):
             try:
                 while True:

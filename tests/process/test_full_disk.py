@@ -12,6 +12,8 @@ import pytest
 from iotdb_cluster.cli.local.cluster import LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import DiskNearlyFull, RequestError
+from iotdb_cluster.storage.timeseries.jobs.flush import file_name
+from iotdb_cluster.system.ballast import BALLAST_FILE
 from iotdb_cluster.types.sizes import MIB
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
@@ -218,3 +220,51 @@ def test_a_node_whose_flush_is_larger_than_its_ballast_starts_again_under_its_qu
             session.execute("DROP DATABASE root.plant")
             wait_for(lambda: takes_writes(session), "writes resume", 60)
         assert node.is_running
+
+
+def write_days(session, days):
+    """Write 1.6 MB of log for each day. They take next to no room in a data file."""
+    for day in days:
+        times = day * DAY_MS + np.arange(2 * ROWS_A_DAY)
+        names = [f"s{number}" for number in range(10)]
+        session.insert_tablet("root.plant.press", names, ["DOUBLE"] * 10, times, [np.ones(len(times))] * 10)
+
+
+@pytest.mark.parametrize("kind", ["ext4", "btrfs", "quota"])
+def test_a_node_starts_after_an_unfinished_flush_has_taken_all_of_its_ballast(tmp_path, kind):
+    cluster = new_cluster(tmp_path, 1)
+    with running_on_small_disks(cluster, kind):
+        (node,) = cluster.nodes
+        with session_of(cluster) as session:
+            write_days(session, [0])
+            session.execute("FLUSH")
+            write_days(session, [1, 2])
+        cluster.kill(node)
+        (database,) = node.directory.glob("data/*/root.plant")
+        (node.directory / BALLAST_FILE).unlink(missing_ok=True)
+        fill(database, file_name(900))
+
+        cluster.start()
+        cluster.wait_until_ready()
+        with session_of(cluster) as session:
+            assert 3 * 2 * ROWS_A_DAY == rows_of(session)
+            wait_for(lambda: takes_writes(session), "writes resume", 60)
+
+
+@pytest.mark.parametrize("kind", ["btrfs", "quota"])
+def test_a_node_starts_on_a_full_btrfs_although_its_newest_segment_is_larger_than_its_ballast(tmp_path, kind):
+    """On btrfs, overwriting a file takes new space."""
+    cluster = new_cluster(tmp_path, 1, segment_max_mb=32, log_keep_mb=64, memtable_limit_mb=64)
+    with running_on_small_disks(cluster, kind):
+        (node,) = cluster.nodes
+        with session_of(cluster) as session:
+            write_days(session, range(16))
+        wait_for(lambda: report_of(node).ballast_bytes == RESERVE_MB * MIB // 2, "the ballast has grown")
+        cluster.kill(node)
+        assert max(node.directory.glob("raft/*.log")).stat().st_size > RESERVE_MB * MIB
+        fill(node.directory)
+
+        cluster.start()
+        cluster.wait_until_ready()
+        with session_of(cluster) as session:
+            assert 16 * 2 * ROWS_A_DAY == rows_of(session)

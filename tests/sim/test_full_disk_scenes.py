@@ -8,6 +8,8 @@ from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.room import STANDSTILL_MS
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
+from iotdb_cluster.storage.timeseries.jobs.flush import file_name
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE
 from iotdb_cluster.types.disk import Wait
 from iotdb_cluster.types.sizes import MIB
 from tests.sim.cluster.spread_scene import SpreadScene
@@ -198,3 +200,62 @@ def test_the_copy_of_a_snapshot_stops_when_its_room_turns_out_to_be_missing(monk
         scene.until(lambda: any(copy.lacks_room for copy in behind.node.report().snapshots.values()))
     behind.disk.capacity_bytes = 1 << 40
     scene.settle()
+
+
+def leave_files_of_a_flush(node):
+    """Kill a node, and fill its disk with complete files that no manifest names. Return their paths."""
+    node.crash(power_loss=False)
+    named = next(path for path in node.disk.files() if path.endswith(".parquet"))
+    paths = [f"{named.rpartition('/')[0]}/{file_name(number)}" for number in range(900, 903)]
+    for path in paths:
+        node.disk.put(path, bytes(10_000))
+    node.disk.capacity_bytes = node.disk.used_bytes
+    return paths
+
+
+def test_a_start_finds_room_for_its_log_in_the_files_of_an_unfinished_flush():
+    """That flush has used up the ballast."""
+    scene = FullScene(nodes=1).begin()
+    (node,) = scene.nodes
+    named = [path for path in node.disk.files() if path.endswith(".parquet")]
+    leave_files_of_a_flush(node)
+
+    node.start()
+    assert node.process is not None
+    assert named == [path for path in node.disk.files() if path.endswith(".parquet")]
+    node.disk.capacity_bytes = 1 << 40
+    scene.settle()
+
+
+@pytest.mark.parametrize("lost", [".parquet", MANIFEST_FILE])
+def test_a_start_without_room_keeps_all_files_of_a_damaged_store(lost):
+    """A rescue may find the only copy in them."""
+    scene = FullScene(nodes=1, log_keep_entries=2).begin()
+    (node,) = scene.nodes
+    lost_path = next(path for path in node.disk.files() if path.startswith("data/") and path.endswith(lost))
+    unnamed = leave_files_of_a_flush(node)
+    node.disk.remove(lost_path)
+    node.disk.capacity_bytes = node.disk.used_bytes
+
+    node.may_be_refused = True
+    node.start()
+    assert "no space left" in node.refusal
+    assert set(unnamed) <= set(node.disk.files())
+
+
+def test_a_start_without_room_keeps_all_files_if_the_log_has_lost_its_end():
+    scene = FullScene(nodes=1).begin()
+    (node,) = scene.nodes
+    old_log = {path: node.disk.read(path) for path in node.disk.files() if path.startswith("raft/")}
+    scene.fill()
+    scene.sql("FLUSH")
+    unnamed = leave_files_of_a_flush(node)
+    node.disk.remove_directory("raft")
+    for path, content in old_log.items():
+        node.disk.put(path, content)
+    node.disk.capacity_bytes = node.disk.used_bytes
+
+    node.may_be_refused = True
+    node.start()
+    assert "the log has lost its end" in node.refusal
+    assert set(unnamed) <= set(node.disk.files())

@@ -4,7 +4,7 @@
 Then one thread calls `turn` again and again, and another one drives `live`.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -90,6 +90,7 @@ from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.slots import HASH_SEED, SLOT_COUNT
 from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.storage.partition.zones import IDENTIFIERS
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
@@ -357,7 +358,7 @@ class ClusterNode:
         if joins:
             identity = self._identity.join()
         self._become(identity.identifier)
-        self._recovered = self.context.runtime.journal.recover()
+        self._recovered = self.context.runtime.journal.recover(partial(self._make_room_for_log, manifests))
         check_log_end(self.context.disk, identity, manifests, self._recovered)
         may_have_format_1 = not supports(identity.format, Feature.CONVERTED_DIRECTORIES)
         if may_have_format_1 and has_format_1(manifests, self._recovered):
@@ -374,6 +375,11 @@ class ClusterNode:
         # Record the start only now. Otherwise, refused starts would fill the list that `hello` sends.
         self._identity.record_start(self.context.draw(0, MAX_START_RANDOM), address)
         log.info("node_opened", node=str(self.context.me), groups=len(self.groups), blind=identity.cluster_id is None)
+
+    def _make_room_for_log(self, manifests: Mapping[str, Manifest], logs: Mapping[GroupId, RecoveredGroup]) -> None:
+        # If the log has lost its end, the files of an unfinished flush may hold the only copy of it.
+        check_log_end(self.context.disk, self.identity, manifests, logs)
+        self._maker.clear_stores(manifests, logs)
 
     def _stay_out(self) -> None:
         """A platform would start a node that exits again and again."""

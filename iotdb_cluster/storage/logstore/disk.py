@@ -16,6 +16,7 @@ from typing import BinaryIO, cast
 from iotdb_cluster.errors import StartRefused, StorageFailure
 from iotdb_cluster.storage.logstore.paths import TEMPORARY_SUFFIX, checked_path
 from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
+from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.types.disk import Bytes
 
 LOCK_FILE = "lock"
@@ -384,8 +385,16 @@ class RealDisk:
             owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
             os.close(descriptor)
             raise StartRefused(f"the directory {self.root} is in use by process {owner}") from error
+        self._note_owner(descriptor)
+        return descriptor
+
+    def _note_owner(self, lock: int) -> None:
+        """The process id only serves the refusal of a second process. So a start without room goes on without it."""
         if self.ballast.is_needed_for(0):
             self.ballast.give_up(SLACK_BYTES)
-        self.ballast.with_room(partial(os.ftruncate, descriptor, 0))
-        self.ballast.with_room(lambda: os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0))
-        return descriptor
+        try:
+            self.ballast.with_room(partial(os.ftruncate, lock, 0))
+            self.ballast.with_room(lambda: os.pwrite(lock, f"{os.getpid()}\n".encode(), 0))
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise

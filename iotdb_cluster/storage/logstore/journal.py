@@ -9,7 +9,7 @@ were synced, so that damage in them is not mistaken for a torn write.
 """
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from time import perf_counter
 from typing import TypeVar
@@ -151,15 +151,25 @@ class Journal:
         """The segments up to this one must go, because it is damaged."""
         self._noted_newest = 0
 
-    def recover(self) -> dict[GroupId, RecoveredGroup]:
-        """Read all groups, including dropped ones, cut off a half-written tail, and open the log for writing."""
+    def recover(
+        self, make_room: Callable[[Mapping[GroupId, RecoveredGroup]], None] | None = None
+    ) -> dict[GroupId, RecoveredGroup]:
+        """Read all groups, including dropped ones, cut off a half-written tail, and open the log for writing.
+
+        If the disk is nearly full, `make_room` gets the groups before anything is written. Their last changes may not
+        be durable yet.
+        """
         if self._recovered is not None:
             raise Fault("the log was recovered twice")
-        self._guarded(self._read_and_open)
+        self._guarded(self._read)
+        groups = {group: log.recovered() for group, log in self._state.groups.items()}
+        if make_room is not None and not self._has_room_for(len(self._state.newest_data)):
+            make_room(groups)
+        self._guarded(self._open)
         if any(log.commit_index for log in self._state.groups.values()):
             # The meta log shows the format only once it is applied, but the first election needs to know it.
             self.use_format(Feature.STORED_COMMIT_INDEX.first_format)
-        return {group: log.recovered() for group, log in self._state.groups.items()}
+        return groups
 
     def use_format(self, number: int) -> None:
         """The cluster has this format. The caller has raised the format of the directory."""
@@ -352,12 +362,15 @@ class Journal:
         self._has_mark = False
         self._syncs.add(perf_counter() - begun_at_s)
 
-    def _read_and_open(self) -> None:
+    def _read(self) -> None:
         state = read_journal(self._disk, self._directory)
         for name in self._disk.list_directory(self._directory):
             if name.endswith(TEMPORARY_SUFFIX) and sequence_of(name.removesuffix(TEMPORARY_SUFFIX)) is not None:
                 self._disk.remove(f"{self._directory}/{name}")
         self._recovered = state
+
+    def _open(self) -> None:
+        state = self._state
         newest = state.newest
         if newest is None:
             self._begin_segment(SegmentHeader(1, SegmentEnd(), 1))

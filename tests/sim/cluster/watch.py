@@ -272,8 +272,8 @@ class WatchedJournal(Journal):
             self._known_as = identifier
         return identifier
 
-    def recover(self) -> dict[GroupId, RecoveredGroup]:
-        found = super().recover()
+    def recover(self, make_room=None) -> dict[GroupId, RecoveredGroup]:
+        found = super().recover(make_room)
         present = {group: log for group, log in found.items() if log.present}
         self.watch.recovered(self.node, present, same_disk=self.same_disk)
         return found

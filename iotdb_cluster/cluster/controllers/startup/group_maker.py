@@ -1,6 +1,7 @@
 """Creates the members of groups: from the disk at a start, at the bootstrap, and for a new replica of this node."""
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, fields, replace
 
 from iotdb_cluster.cluster.datagroup.held_slots import slots_in
@@ -20,6 +21,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
 from iotdb_cluster.storage.partition.moves import GroupSlots
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.disk import Disk
@@ -128,6 +130,19 @@ class GroupMaker:
         assert bootstrap is not None, "a node with a data group knows the bootstrap of its cluster"
         settings = replace(self.store_settings, precision=bootstrap.precision)
         return GroupStore.open(self.context.disk, directory, settings, self.context.submit, at_least)
+
+    def clear_stores(self, manifests: Mapping[str, Manifest], logs: Mapping[GroupId, RecoveredGroup]) -> None:
+        """Remove what unfinished jobs have left, before the log is opened. A flush may have used up the ballast.
+
+        Opening a store does that, once it has found the store whole. A damaged one keeps all of its files, and is
+        reported when its group is opened. A store of format 1 is left out, because opening would convert it.
+        """
+        for group, log in sorted(logs.items()):
+            directory = store_directory(NodeId(group))
+            if log.present and directory in manifests and manifests[directory].version == MANIFEST_VERSION:
+                at_least = last_dropped(log.snapshot)
+                with suppress(Corruption):
+                    GroupStore.open(self.context.disk, directory, self.store_settings, self.context.submit, at_least)
 
     def _bootstrap_slots(self, header: NodeId) -> Sequence[Slot]:
         """The slots that the group of this header owned when the cluster was bootstrapped."""
