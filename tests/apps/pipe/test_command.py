@@ -70,6 +70,14 @@ def test_verify_advises_only_what_can_change_the_differences(edge, centre):
     assert (1, ["--overwrite", "A series is left out"]) == advised("")
 
 
+@pytest.mark.slow
+def test_once_ends_if_the_edge_has_no_such_database(edge, centre, monkeypatch):
+    monkeypatch.setattr(PipeSender, "_after_failure", lambda _, error: pytest.fail(f"it waits after: {error}"))
+    line = pipe_line(edge.nodes, centre.nodes, "--once").replace(SOURCE, "root.plnat")
+    done = command(*shlex.split(line)[1:])
+    assert (1, True) == (done.status, "at the edge: there is no database root.plnat" in done.err), done.err
+
+
 @pytest.fixture
 def run(tmp_path):
     """Runs the command, checks its exit status, and returns its output."""

@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe, PipeOptions, Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipe_steps import PipeAdvanced, PipeLinked, PipeOpened, SourceDamaged
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.errors import ValueRefused
+from iotdb_cluster.errors import PathNotFound, ValueRefused
 from iotdb_cluster.pending import gather
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.query.context import CONSISTENCY_STRONG
@@ -36,7 +36,7 @@ async def open_pipe(call: PipeCall, step: PipeOpened, *, reads_notes: bool) -> P
     node = call.node
     options = _checked(step.options)
     check_id(step.lease_id)
-    state = await _permitted_state(call, options.database)
+    state = await _permitted_state(call, options.database, is_first=step.may_create)
     step = step._replace(options=options, user=call.session.user, at_ms=call.now_ms)
     known = state.pipes.find(options.name)
     if known is None:
@@ -79,9 +79,14 @@ def check_id(identifier: bytes) -> None:
         raise ValueRefused(f"an id in a pipe has 1 to {_ID_MAX_BYTES} bytes, not {len(identifier)}")
 
 
-async def _permitted_state(call: PipeCall, path: str) -> MetaState:
+async def _permitted_state(call: PipeCall, path: str, *, is_first: bool) -> MetaState:
+    """`is_first` is true if the sender has never opened its pipe."""
     state = await call.fresh_state()
     call.permissions.require(USE_PIPE, [ROOT])
+    call.permissions.require(READ_TIMESERIES, [path])
+    if is_first and path not in state.databases:
+        # This error does not count as temporary, so it ends a sender with --once.
+        raise PathNotFound(f"there is no database {path}; SHOW DATABASES lists those that exist")
     return await call.state_with(database_in(state, path))
 
 
