@@ -11,6 +11,8 @@ from iotdb_cluster.cli.local.cluster import choose_ports
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
 from tests.ports import own_network
 from tests.process.conftest import COMMAND, home_with_free_ports
+from tests.process.machines import CLIENT_PORT
+from tests.project.followers import Followers
 from tests.project.pages import NODE, PROJECT, Reader, examples_of
 
 pytestmark = [pytest.mark.process, pytest.mark.usefixtures("no_node_stays")]
@@ -80,6 +82,8 @@ def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
         settings = home_with_free_ports(tmp_path)
         http_port, actual["127.0.0.1:9003"] = settings["http_port"], f"127.0.0.1:{settings['local_meta_port']}"
         first.shell(f"iotdb-cluster start --single -d && {insert}")
+        client_port = settings["local_client_port"]
+        followers = Followers(("127.0.0.1", client_port), "root.plant")
         said = first.run(move)
         assert "nothing listens on 127.0.0.1" in said
         assert "the password of root is" not in said
@@ -89,6 +93,8 @@ def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
         http_port = 18080
         first.shell(f"iotdb-cluster init {network}1 --password chosen && iotdb-cluster start -d")
         first.shell(f"IOTDB_PASSWORD=chosen {insert}")
+        client_port = CLIENT_PORT
+        followers = Followers((f"{network}1", client_port), "root.plant", "chosen")
 
     restarts = re.findall(r"restart the existing node: '(.*)'", first.run(init))
     assert (0 if begins_single else 1) == len(restarts)
@@ -98,6 +104,7 @@ def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
     for machine in others:
         machine.run(add)
     first.run(replicate)
+    first.shell('IOTDB_PASSWORD=chosen iotdb-cluster sql -e "INSERT INTO root.plant.press(time, bar) VALUES (2, 6)"')
 
     nodes = json.loads(first.shell("iotdb-cluster status --json"))["nodes"]
     (lost,) = (node["identifier"] for node in nodes if node["ip"] == f"{network}1")
@@ -109,3 +116,7 @@ def test_one_node_grows_to_three_by_the_page(tmp_path, begins_single, with_tls):
     assert others[1].shell(f"curl -s -w '%{{http_code}}' -u root:root {query}").endswith("401")
     # No seed node of the first machine runs, so this has to listen, with TLS if the cluster has it.
     assert first.shell(f"iotdb-cluster replace {lost}").endswith("\nremoved\n")
+
+    ca_file = others[1].directory / "conf/tls/ca.pem" if with_tls else None
+    followers.connect_to((f"{network}3", client_port), "chosen", ca_file)
+    followers.check()

@@ -7,6 +7,8 @@ import pytest
 
 from tests.ports import own_network
 from tests.process.conftest import wait_for
+from tests.process.machines import CLIENT_PORT
+from tests.project.followers import Followers
 from tests.project.plant import Machine
 
 pytestmark = pytest.mark.process
@@ -38,17 +40,21 @@ def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machine
     first.follow("mqtt.md", "The subscriber")
     wait_for(lambda: "broker_subscribed" in first.journal("iotdb-mqtt@hall"), "the subscriber is ready")
     assert "-9.5" in first.follow("mqtt.md", "A first reading")
+    first.shell("iotdb-cluster sql", typed="INSERT INTO root.plant.hall.press(time, bar) VALUES (1, 6);")
+    ca_file = first.root / "etc/iotdb-cluster/tls/ca.pem"
+    followers = Followers((first.address, CLIENT_PORT), "root.plant", first.words["PRINTED_PASSWORD"], ca_file)
 
     series = first.follow("alarms.md", "On the machine of a node")
     assert re.search(r"(?m)^iotdb_series_value\{.*test_freezer.*\} -9\.5$", series)
     rules = [first.home / "examples" / name for name in ("alarms.yml", "alerts.yml")]
-    server.receive(*rules, first.root / "etc/iotdb-cluster/tls/ca.pem")
+    server.receive(*rules, ca_file)
     assert 'alertname="FreezerTooWarm"' in server.follow("alarms.md", "On the machine of Prometheus")
 
     restored = first.follow("backup.md", "Every night")
-    assert re.search(r"(?s)root\.trial: 1 point restored.* -9\.5\n", restored)
+    assert re.search(r"(?s)root\.trial: 2 points restored.* -9\.5\n", restored)
     assert list((first.root / "mnt/copy/root.plant").glob("*/data.parquet"))
 
     # Prometheus reaches all five targets, and has the metric that BackupTooOld watches.
     query = server.localized("promtool query instant http://127.0.0.1:9090 'sum(up) and on() iotdb_backup_age_seconds'")
     wait_for(lambda: "=> 5 @" in server.shell(query), "Prometheus watches the cluster and its backup")
+    followers.check()

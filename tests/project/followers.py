@@ -3,6 +3,7 @@
 import re
 from collections import Counter
 from contextlib import contextmanager
+from time import time_ns
 from unittest.mock import patch
 
 from iotdb_cluster.apps.pipe.client import PipeClient
@@ -19,13 +20,13 @@ CENTRE = "root.centre"
 COUNTS = "root.counts"
 
 
-def send_once(address, name, source, target, *, may_adopt=False, password="root"):
+def send_once(address, name, source, target, *, may_adopt=False, password="root", ca_file=None):
     """Run `pipe --once --deletes` between two databases of one cluster. Returns the losses of the pipe."""
     source = stored_path(source)
     timer = Timer()
     with (
-        PipeClient("at the edge", [address], "root", password, source, Pace(timer)) as edge,
-        PipeClient("at the centre", [address], "root", password, target, Pace(timer)) as centre,
+        PipeClient("at the edge", [address], "root", password, source, Pace(timer), ca_file=ca_file) as edge,
+        PipeClient("at the centre", [address], "root", password, target, Pace(timer), ca_file=ca_file) as centre,
     ):
         options = PipeOptions(name, source, "here", target, 100, carries_deletes=True)
         sender = PipeSender(edge, centre, options, once=True, may_adopt=may_adopt)
@@ -50,6 +51,11 @@ def hourly_counts(points):
     return Counter((series, time - time % HOUR_MS) for series, time in points)
 
 
+def away_from_now(counts, now_ms):
+    """The query counts an hour only when it has ended, which may happen during a test."""
+    return {(series, hour): count for (series, hour), count in counts.items() if abs(hour - now_ms) > 2 * HOUR_MS}
+
+
 def count_by_hour(session, source):
     session.execute(f"CREATE CQ counts BEGIN SELECT count(**) INTO {COUNTS}.::(::) FROM {source} GROUP BY(1h) END")
 
@@ -64,12 +70,15 @@ def quick_queries():
 class Followers:
     """A query counts the points of a database for each hour, and a pipe copies them. Both have caught up at first."""
 
-    def __init__(self, address, source, password="root"):
-        self._address = address
-        self._password = password
+    def __init__(self, address, source, password="root", ca_file=None):
         self._source = source
+        self.connect_to(address, password, ca_file)
         self.create_query()
         self.check()
+
+    def connect_to(self, address, password, ca_file):
+        self._address = address
+        self._login = {"password": password, "ca_file": ca_file}
 
     def create_query(self):
         with self._session() as session:
@@ -79,17 +88,19 @@ class Followers:
         """Both must have all points of the database, and those that are `gone` there. No collector may write."""
         with quick_queries(), self._session() as session:
             expected = points_below(session, self._source) | (gone or {})
-            counts = hourly_counts(expected)
+            now_ms = time_ns() // 10**6
+            counts = away_from_now(hourly_counts(expected), now_ms)
             if may_adopt:
                 # This cluster is the centre, too. What is left of the former pipe there would block its name.
                 session.execute("DROP PIPE IF EXISTS copy")
-            losses = send_once(
-                self._address, "copy", self._source, CENTRE, may_adopt=may_adopt, password=self._password
-            )
+            losses = send_once(self._address, "copy", self._source, CENTRE, may_adopt=may_adopt, **self._login)
             assert () == losses
             assert expected == points_below(session, CENTRE)
-            wait_for(lambda: counts == points_below(session, COUNTS), "the query has counted all points")
+            wait_for(
+                lambda: counts == away_from_now(points_below(session, COUNTS), now_ms),
+                "the query has counted all points",
+            )
             assert [] == list(session.query("SHOW CQ LOSSES"))
 
     def _session(self):
-        return Session([self._address], "root", self._password, dialect="current")
+        return Session([self._address], "root", dialect="current", **self._login)
