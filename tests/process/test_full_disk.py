@@ -1,5 +1,6 @@
 """Nodes on small file systems, which another program fills to the last byte. Mounting them needs root."""
 
+import signal
 import subprocess
 import time
 from itertools import product
@@ -87,6 +88,19 @@ def rows_of(session):
     return sum(sum(row) for row in session.query("SELECT count(s0) FROM root.plant.**"))
 
 
+def fill_beside(node, kind):
+    """Under a quota of btrfs, a program that writes at the same time as the node may take all of its ballast.
+
+    That is a known fault (docs/deploy.md, "File systems"). So there, the two take turns.
+    """
+    if kind == "quota":
+        node.process.send_signal(signal.SIGSTOP)
+    try:
+        fill(node.directory)
+    finally:
+        node.process.send_signal(signal.SIGCONT)
+
+
 REMEDIES = {
     "drop": ("DROP DATABASE root.plant", 0),
     "series": ("DELETE TIMESERIES root.plant.press.b.*", DAYS),
@@ -105,7 +119,7 @@ REMEDIES = {
         ("xfs", 1, "series"),
     ],
 )
-def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, run_command, tmp_path, way):
+def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, run_command, tmp_path, kind, way):
     cluster, begin = plant
     remedy, days_left = REMEDIES[way]
     first = cluster.nodes[0]
@@ -117,7 +131,7 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
 
     with session_of(cluster) as session:
         for node in cluster.nodes:
-            fill(node.directory)
+            fill_beside(node, kind)
         assert 2 * DAYS * ROWS_A_DAY == rows_of(session)
         port = report_of(first).pg_port
         with psycopg.connect(host=first.ip, port=port, user="root", password="root", dbname="plant") as connection:
@@ -128,7 +142,7 @@ def test_with_0_bytes_free_nodes_start_answer_and_get_their_space_back(plant, ru
         assert 0 == backup.returncode, backup.stderr
 
         for node in cluster.nodes:
-            fill(node.directory)
+            fill_beside(node, kind)
         session.execute(remedy.format(begin=begin))
         wait_for(lambda: not any(report_of(node).is_disk_full for node in cluster.nodes), "all nodes have room", 60)
         wait_for(lambda: takes_writes(session), "writes resume")
