@@ -26,12 +26,12 @@ COMMITS = {
     5: "036e7504",
     6: "7891751a",
     7: "fe75ddab",
-    8: "43754b0d",
+    8: "bdb013a9",
 }
 """The last release of each format. A new format adds its commit, then runs `make_fixtures`.
 
 The fixtures of format 5 were written by 77369cbc, and those of format 6 by 6944b23d, shortly before these releases.
-Those of format 7 were written by 20ea58a2. Format 8 is not released: its commit is the one that wrote its fixtures.
+Those of format 7 were written by 20ea58a2, and those of format 8 by 43754b0d.
 """
 
 RELEASE_0_3_0 = "1738ebf3"
