@@ -42,7 +42,9 @@ def test_a_reading_reaches_the_alarms_and_the_backup_of_a_plant_with_tls(machine
     assert "-9.5" in first.follow("mqtt.md", "A first reading")
     first.shell("iotdb-cluster sql", typed="INSERT INTO root.plant.hall.press(time, bar) VALUES (1, 6);")
     ca_file = first.root / "etc/iotdb-cluster/tls/ca.pem"
-    followers = Followers((first.address, CLIENT_PORT), "root.plant", first.words["PRINTED_PASSWORD"], ca_file)
+    password = first.words["PRINTED_PASSWORD"]
+    live_series = ["hall.test_freezer.temperature"]
+    followers = Followers((first.address, CLIENT_PORT), "root.plant", password, ca_file, live_series)
 
     series = first.follow("alarms.md", "On the machine of a node")
     assert re.search(r"(?m)^iotdb_series_value\{.*test_freezer.*\} -9\.5$", series)

@@ -3,7 +3,6 @@
 import re
 from collections import Counter
 from contextlib import contextmanager
-from time import time_ns
 from unittest.mock import patch
 
 from iotdb_cluster.apps.pipe.client import PipeClient
@@ -51,11 +50,6 @@ def hourly_counts(points):
     return Counter((series, time - time % HOUR_MS) for series, time in points)
 
 
-def away_from_now(counts, now_ms):
-    """The query counts an hour only when it has ended, which may happen during a test."""
-    return {(series, hour): count for (series, hour), count in counts.items() if abs(hour - now_ms) > 2 * HOUR_MS}
-
-
 def count_by_hour(session, source):
     session.execute(f"CREATE CQ counts BEGIN SELECT count(**) INTO {COUNTS}.::(::) FROM {source} GROUP BY(1h) END")
 
@@ -68,10 +62,14 @@ def quick_queries():
 
 
 class Followers:
-    """A query counts the points of a database for each hour, and a pipe copies them. Both have caught up at first."""
+    """A query counts the points of a database for each hour, and a pipe copies them. Both have caught up at first.
 
-    def __init__(self, address, source, password="root", ca_file=None):
+    The counts of `live_series` are not compared: they have points of the present hour, which may end during a test.
+    """
+
+    def __init__(self, address, source, password="root", ca_file=None, live_series=()):
         self._source = source
+        self._live_series = live_series
         self.connect_to(address, password, ca_file)
         self.create_query()
         self.check()
@@ -88,19 +86,18 @@ class Followers:
         """Both must have all points of the database, and those that are `gone` there. No collector may write."""
         with quick_queries(), self._session() as session:
             expected = points_below(session, self._source) | (gone or {})
-            now_ms = time_ns() // 10**6
-            counts = away_from_now(hourly_counts(expected), now_ms)
+            counts = self._settled(hourly_counts(expected))
             if may_adopt:
                 # This cluster is the centre, too. What is left of the former pipe there would block its name.
                 session.execute("DROP PIPE IF EXISTS copy")
             losses = send_once(self._address, "copy", self._source, CENTRE, may_adopt=may_adopt, **self._login)
             assert () == losses
             assert expected == points_below(session, CENTRE)
-            wait_for(
-                lambda: counts == away_from_now(points_below(session, COUNTS), now_ms),
-                "the query has counted all points",
-            )
+            wait_for(lambda: counts == self._settled(points_below(session, COUNTS)), "the query has counted all points")
             assert [] == list(session.query("SHOW CQ LOSSES"))
+
+    def _settled(self, counts):
+        return {(series, hour): count for (series, hour), count in counts.items() if series not in self._live_series}
 
     def _session(self):
         return Session([self._address], "root", dialect="current", **self._login)
