@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from iotdb_cluster.cluster.controllers.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.metagroup.membership.majorities import MajorityMissing, checked_change
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused
 from iotdb_cluster.protocol.payloads.roster import remove_node_payload, replicas_payload

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 from tests.sim.cluster.clients import Client

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.types.identity import GroupId

@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.raft.events import TransferLeadership

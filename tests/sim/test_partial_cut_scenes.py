@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.types.identity import META_GROUP
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.oracle import Fate

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.cluster.controllers import repair
+from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.replication.waiting import Proposal
 from iotdb_cluster.protocol.payloads.roster import replicas_payload
 from iotdb_cluster.types.identity import META_GROUP, NodeId

@@ -6,7 +6,7 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.replicas import ReplicaController
+from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
 from iotdb_cluster.cluster.replication.runtime import unknown_group
 from iotdb_cluster.errors import RequestError, SlotMoving, StatusCode
 from iotdb_cluster.protocol.wire import structs_v3

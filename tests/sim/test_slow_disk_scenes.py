@@ -4,7 +4,7 @@ import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.cluster.controllers import disk_judge
+from iotdb_cluster.cluster.controllers.leaders import disk_judge
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import address_text

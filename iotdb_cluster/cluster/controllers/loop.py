@@ -4,17 +4,17 @@ import structlog
 
 from iotdb_cluster.cluster.controllers.cluster_format import raise_format
 from iotdb_cluster.cluster.controllers.first_password import FirstPassword, needs_first_password
-from iotdb_cluster.cluster.controllers.leadership import LeadershipController, silent_members
-from iotdb_cluster.cluster.controllers.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipController, silent_members
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders.stopping import StopController
+from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
+from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
 from iotdb_cluster.cluster.controllers.moves.controller import MoveController
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.moves.sizes import changed_sizes
 from iotdb_cluster.cluster.controllers.purges import PurgeController
-from iotdb_cluster.cluster.controllers.reachability import Reachability
-from iotdb_cluster.cluster.controllers.replicas import ReplicaController
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RemovalNotices
-from iotdb_cluster.cluster.controllers.stopping import StopController
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.readers import Readers

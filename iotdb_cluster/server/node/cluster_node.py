@@ -12,24 +12,25 @@ from functools import partial
 import structlog
 
 from iotdb_cluster.clock import Clock, Deadline
-from iotdb_cluster.cluster.controllers.agreed_time import AgreedClock
-from iotdb_cluster.cluster.controllers.group_comparison import GroupComparison
+from iotdb_cluster.cluster.controllers.clocks.agreed_time import AgreedClock
 from iotdb_cluster.cluster.controllers.loop import ControlLoop
+from iotdb_cluster.cluster.controllers.members.group_comparison import GroupComparison
+from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
+from iotdb_cluster.cluster.controllers.members.own_membership import OwnMembership
+from iotdb_cluster.cluster.controllers.members.own_zone import OwnZone
+from iotdb_cluster.cluster.controllers.members.predecessors import Predecessors
+from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
+from iotdb_cluster.cluster.controllers.members.unfit import cause_and_remedy
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
-from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
-from iotdb_cluster.cluster.controllers.own_membership import OwnMembership
-from iotdb_cluster.cluster.controllers.own_zone import OwnZone
-from iotdb_cluster.cluster.controllers.predecessors import Predecessors
 from iotdb_cluster.cluster.controllers.readiness import Readiness
-from iotdb_cluster.cluster.controllers.repair import RepairController
-from iotdb_cluster.cluster.controllers.replicas import ReplicaController
+from iotdb_cluster.cluster.controllers.repairs.repair import RepairController
+from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.retention.continuous_queries import ContinuousQueryController
 from iotdb_cluster.cluster.controllers.retention.expiry import ExpiryController, is_disk_low
 from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.cluster.controllers.retention.loop import run_retention
 from iotdb_cluster.cluster.controllers.retention.time_keeper import TimeKeeper
-from iotdb_cluster.cluster.controllers.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.bootstrap import Bootstrapper, ClusterExists
 from iotdb_cluster.cluster.controllers.startup.format_1 import has_format_1, read_manifests
 from iotdb_cluster.cluster.controllers.startup.group_maker import (
@@ -41,7 +42,6 @@ from iotdb_cluster.cluster.controllers.startup.group_maker import (
 from iotdb_cluster.cluster.controllers.startup.joining import Joiner
 from iotdb_cluster.cluster.controllers.startup.log_end import check_log_end
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
-from iotdb_cluster.cluster.controllers.unfit import cause_and_remedy
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import NodeHooks
 from iotdb_cluster.cluster.datagroup.readers import Readers

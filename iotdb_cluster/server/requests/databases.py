@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.metagroup.backups import RestoreBegun, encode_step
 from iotdb_cluster.cluster.metagroup.databases.generations import Dropped

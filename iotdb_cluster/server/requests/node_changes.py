@@ -5,7 +5,7 @@ change is in the log, it does not depend on this node.
 """
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.cluster.metagroup.membership.zones import arrival_of
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions

@@ -2,7 +2,7 @@
 
 from math import ceil
 
-from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, RequestError

@@ -1,7 +1,7 @@
 """Sets and removes times to live."""
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expire_plan, expiry_of, has_ttl, needs_guard
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.metagroup.view import ClusterView

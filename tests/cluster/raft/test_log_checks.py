@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.unfit import cause_and_remedy
+from iotdb_cluster.cluster.controllers.members.unfit import cause_and_remedy
 from iotdb_cluster.cluster.raft.effects import PeerDiverged, ReadConfirmed
 from iotdb_cluster.cluster.raft.events import CommitReported, SnapshotInstalled
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, LogCheck, Verdict

@@ -53,7 +53,7 @@ def test_after_a_failed_sync_the_node_exits_and_keeps_what_it_has_acknowledged(
 
 
 def test_after_a_start_the_node_finds_damage_that_no_query_has_met(tmp_path, monkeypatch):
-    monkeypatch.setattr("iotdb_cluster.cluster.controllers.repair.CHECK_AGAIN_MS", 10**12)
+    monkeypatch.setattr("iotdb_cluster.cluster.controllers.repairs.repair.CHECK_AGAIN_MS", 10**12)
     with one_node(tmp_path) as node, Session([node.client_address]) as session:
         times = np.arange(200_000)
         session.insert_tablet("root.plant.d", pa.table({"time": times, "s": np.sqrt(times)}))

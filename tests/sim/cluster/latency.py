@@ -5,8 +5,8 @@ from itertools import cycle
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
-from iotdb_cluster.cluster.controllers import disk_judge
-from iotdb_cluster.cluster.controllers.reachability import CALM_ROUNDS, ROUND_MS
+from iotdb_cluster.cluster.controllers.leaders import disk_judge
+from iotdb_cluster.cluster.controllers.leaders.reachability import CALM_ROUNDS, ROUND_MS
 from iotdb_cluster.types.formats import Feature, supports
 from tests.sim.cluster.minority import is_cut, is_running
 from tests.sim.cluster.node import SimNode

@@ -8,8 +8,8 @@ from random import Random
 from typing import Any, NamedTuple
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers import repair
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
+from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.cluster.replication.runtime import Runtime, Steppable

@@ -11,8 +11,8 @@ from random import Random
 
 import structlog
 
+from iotdb_cluster.cluster.controllers.leaders.reachability import ROUND_MS
 from iotdb_cluster.cluster.controllers.loop import IDLE_CHECK_MS
-from iotdb_cluster.cluster.controllers.reachability import ROUND_MS
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember
 from iotdb_cluster.cluster.metagroup.snapshot import encode_state

@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 import structlog
 
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
-from iotdb_cluster.cluster.controllers.reachability import Reachability
 from iotdb_cluster.cluster.controllers.reports import MetaReports, RepeatLimit
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.databases.placement import PlacementPlan, placement_payload

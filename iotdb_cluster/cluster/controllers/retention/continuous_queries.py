@@ -12,8 +12,8 @@ from zoneinfo import ZoneInfoNotFoundError
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.agreed_time import AgreedClock
-from iotdb_cluster.cluster.controllers.guarded_time import without_jumps_ns
+from iotdb_cluster.cluster.controllers.clocks.agreed_time import AgreedClock
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import without_jumps_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of, has_ttl
 from iotdb_cluster.cluster.controllers.retention.expiry_rounds import ExpiryRounds
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows, statement_of

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
+from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.pending import pause

@@ -3,7 +3,7 @@
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
+from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
 from iotdb_cluster.cluster.controllers.startup.join_guard import JoinGuard
 from iotdb_cluster.cluster.controllers.startup.options import StartOptions

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from functools import cache
 
-from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of, has_ttl
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQuery
 from iotdb_cluster.server.query.node_parts import NodeParts

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.guarded_time import guarded_time_ns
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import guarded_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import expire_plan, expiry_in, expiry_of, has_ttl, is_disk_low
 from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.cluster.metagroup.databases.ttls import Ttls

@@ -1,7 +1,7 @@
 """Executes ACCEPT CLOCK, and tells other statements what a jump of the clock means for them."""
 
-from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
-from iotdb_cluster.cluster.controllers.guarded_time import base_at
+from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
+from iotdb_cluster.cluster.controllers.clocks.guarded_time import base_at
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.member import plan_of
 from iotdb_cluster.errors import ChangeRunning, MetadataRefused

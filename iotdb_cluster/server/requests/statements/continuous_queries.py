@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import assert_never
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
 from iotdb_cluster.cluster.controllers.retention.expiry import has_ttl
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
 from iotdb_cluster.cluster.controllers.retention.query_reports import error_of, is_stopped, reason_of

@@ -8,8 +8,8 @@ from typing import Any, Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.own_node import OwnNode
-from iotdb_cluster.cluster.controllers.reachability import Reachability
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.planning import check_target
 from iotdb_cluster.cluster.metagroup.member import MetaGroupMember

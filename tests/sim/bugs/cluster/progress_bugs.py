@@ -1,6 +1,6 @@
 """Known mistakes that do harm only while a node stays dead. A cluster that is healed completely hides them."""
 
-from iotdb_cluster.cluster.controllers import membership
+from iotdb_cluster.cluster.controllers.members import membership
 from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.types.identity import Node, NodeId

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable
 
-from iotdb_cluster.cluster.controllers import disk_judge
-from iotdb_cluster.cluster.controllers.disk_judge import DiskJudge
-from iotdb_cluster.cluster.controllers.disk_watch import DiskWatch
-from iotdb_cluster.cluster.controllers.leadership import LeadershipController
-from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders import disk_judge
+from iotdb_cluster.cluster.controllers.leaders.disk_judge import DiskJudge
+from iotdb_cluster.cluster.controllers.leaders.disk_watch import DiskWatch
+from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipController
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.server.query.scan.local_members import LocalMembers

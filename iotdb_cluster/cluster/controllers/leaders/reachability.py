@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.disk_watch import DiskWatch
+from iotdb_cluster.cluster.controllers.leaders.disk_watch import DiskWatch
 from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.disk import low_disk_bytes

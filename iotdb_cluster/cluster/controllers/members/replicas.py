@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.replica_check import ReplicaCheck
+from iotdb_cluster.cluster.controllers.members.replica_check import ReplicaCheck
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
 from iotdb_cluster.errors import NoLeader, Unreachable
 from iotdb_cluster.pending import drive
 from iotdb_cluster.types.identity import Node, NodeId

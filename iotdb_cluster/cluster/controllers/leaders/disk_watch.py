@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.disk_judge import DiskJudge, Verdict
+from iotdb_cluster.cluster.controllers.leaders.disk_judge import DiskJudge, Verdict
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.sync_times import Syncs
 from iotdb_cluster.storage.logstore.trial import trial_sync_ms

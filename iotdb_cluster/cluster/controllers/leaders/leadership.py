@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import REPORT_VALID_MS
 from iotdb_cluster.cluster.metagroup.view import ClusterView

@@ -1,6 +1,6 @@
 """Leadership goes back to the header of a group once it has answered for long enough."""
 
-from iotdb_cluster.cluster.controllers.leadership import CLOSE_BYTES, HeaderWatch, can_lead
+from iotdb_cluster.cluster.controllers.leaders.leadership import CLOSE_BYTES, HeaderWatch, can_lead
 from iotdb_cluster.cluster.raft.events import ChangeMembership, Propose, TransferLeadership
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.identity import GroupId, NodeId

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.start_files import StartFiles
+from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_directory
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.datagroup.installs import last_install

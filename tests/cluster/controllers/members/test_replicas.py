@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from iotdb_cluster.cluster.controllers import replicas
-from iotdb_cluster.cluster.controllers.replicas import is_missing
+from iotdb_cluster.cluster.controllers.members import replicas
+from iotdb_cluster.cluster.controllers.members.replicas import is_missing
 from tests.storage.partition.rosters import ids, node, promoted, roster_of, settled
 
 

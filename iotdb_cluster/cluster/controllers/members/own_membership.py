@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterable
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.controllers.group_comparison import GroupComparison
-from iotdb_cluster.cluster.controllers.other_clusters import OtherClusters
-from iotdb_cluster.cluster.controllers.predecessors import Predecessors
-from iotdb_cluster.cluster.controllers.unfit import lone_copy_remedy
+from iotdb_cluster.cluster.controllers.members.group_comparison import GroupComparison
+from iotdb_cluster.cluster.controllers.members.other_clusters import OtherClusters
+from iotdb_cluster.cluster.controllers.members.predecessors import Predecessors
+from iotdb_cluster.cluster.controllers.members.unfit import lone_copy_remedy
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.group_client import GroupClient

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.disk_judge import (
+from iotdb_cluster.cluster.controllers.leaders.disk_judge import (
     CONFIRMING_ROUNDS,
     DOUBT_MS,
     FIRST_HOLD_MS,

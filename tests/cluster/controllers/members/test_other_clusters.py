@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.other_clusters import HINTS_MAX_COUNT, OtherClusters
+from iotdb_cluster.cluster.controllers.members.other_clusters import HINTS_MAX_COUNT, OtherClusters
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import Unreachable
 from iotdb_cluster.pending import drive

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from iotdb_cluster.cluster.controllers.replica_check import ReplicaCheck
+from iotdb_cluster.cluster.controllers.members.replica_check import ReplicaCheck
 from iotdb_cluster.errors import EntriesContradicted
 from iotdb_cluster.types.formats import FORMAT_5
 from iotdb_cluster.types.history import CommittedHistory, TermStart

@@ -3,7 +3,7 @@
 Whatever deletes, refuses or skips points by their age uses this time.
 """
 
-from iotdb_cluster.cluster.controllers.agreed_time import agreed_time_ns
+from iotdb_cluster.cluster.controllers.clocks.agreed_time import agreed_time_ns
 from iotdb_cluster.cluster.metagroup.databases.time_base import TimeBase
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context

@@ -1,0 +1,1 @@
+"""The controllers that decide which node should lead a group (docs/internals/consensus.md)."""

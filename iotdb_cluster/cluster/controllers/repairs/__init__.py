@@ -1,0 +1,1 @@
+"""The controllers that find damaged files and replace them (docs/internals/storage.md)."""
