@@ -5,7 +5,7 @@ import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 
-from iotdb_cluster.types.report import SECONDS, Sample
+from iotdb_cluster.types.status.report import SECONDS, Sample
 
 
 class Durations:

@@ -15,11 +15,11 @@ from enum import Enum
 from typing import Any, TypeVar
 
 from iotdb_cluster.errors import RequestError, StartRefused
+from iotdb_cluster.types.dates.time_zones import normalised
+from iotdb_cluster.types.helpers.placeholders import NOT_REPLACED, is_placeholder, placeholder_hint
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.placeholders import NOT_REPLACED, is_placeholder, placeholder_hint
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.time_zones import normalised
 from iotdb_cluster.types.zones import zone_fault
 
 T = TypeVar("T", int, bool, str)

@@ -12,8 +12,8 @@ import pytest
 import iotdb_cluster
 from iotdb_cluster import zone_rules
 from iotdb_cluster.client.encoding.time_texts import format_timestamp
-from iotdb_cluster.types.recorded_zones import RecordedZone, changes_of, digest_of
-from iotdb_cluster.types.time_zones import zone_of
+from iotdb_cluster.types.dates.recorded_zones import RecordedZone, changes_of, digest_of
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.zone_rules import named_zone, rules_version
 
 

@@ -22,7 +22,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 TIMEOUT_MS = 600_000
 IDLE_S, IDLE_MS = 5, 150

@@ -36,13 +36,13 @@ from iotdb_cluster.cluster.metagroup.backups import BackupMade, encode_step
 from iotdb_cluster.errors import ClusterError, CommandRefused, Corruption, RemoteError
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.devices import STRONG_READS
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_path
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.time_zones import zone_of
-from iotdb_cluster.types.wording import counted
 
 PLACE = "A directory, or s3://BUCKET/PREFIX."
 DatabasesOption = Annotated[

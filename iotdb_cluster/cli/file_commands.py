@@ -27,9 +27,9 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.cli.text import cell_texts
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.dates.time_zones import zone_of
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import zone_of
-from iotdb_cluster.types.wording import counted
 
 
 def export(

@@ -20,7 +20,7 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.target import logged_in
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import CommandRefused, Unreachable
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 Texts = list[str] | None
 

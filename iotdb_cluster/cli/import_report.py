@@ -8,7 +8,7 @@ from iotdb_cluster.apps.import_export.importer import importer
 from iotdb_cluster.apps.import_export.importer.layout import PLAIN, Layout, printable
 from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cli.text import short_names
-from iotdb_cluster.types.wording import counted, plural
+from iotdb_cluster.types.messages.wording import counted, plural
 
 _NAMES_SHOWN = 30
 _PREVIEW_WIDTH, _CELL_WIDTH = 116, 48

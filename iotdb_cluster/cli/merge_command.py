@@ -13,9 +13,9 @@ from iotdb_cluster.cli.progress_bar import ProgressBar
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_of
 from iotdb_cluster.cluster.metagroup.databases.time_base import TOLERANCE_MS
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import check_database, is_prefix
 from iotdb_cluster.types.patterns import BELOW
-from iotdb_cluster.types.wording import plural
 
 SERIES_NAMED_MAX = 20
 

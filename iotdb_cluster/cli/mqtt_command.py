@@ -13,8 +13,8 @@ import typer
 from iotdb_cluster.cli.options import NodeOption, PasswordOption, UserOption, ZoneOption, say, zone_named
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.system.secret_files import secret_in_environment
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.paths import ROOT, check_device, stored_path
-from iotdb_cluster.types.time_zones import zone_of
 
 if TYPE_CHECKING:
     from iotdb_cluster.apps.mqtt.broker import BrokerSettings

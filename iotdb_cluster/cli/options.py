@@ -8,7 +8,7 @@ import typer
 from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.secret_files import secret_in_environment
-from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.dates.time_zones import normalised
 
 
 def or_from_file(context: typer.Context, option: typer.CallbackParam, value: str) -> str:

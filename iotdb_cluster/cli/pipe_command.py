@@ -29,9 +29,9 @@ from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.times import duration_of
 from iotdb_cluster.tls import Certificates
 from iotdb_cluster.types.identity import address_text
+from iotdb_cluster.types.messages.wording import counted, plural
 from iotdb_cluster.types.paths import check_database, stored_path
 from iotdb_cluster.types.pipes import INTERVAL_RANGE_MS, PipeRefused, check_pipe_name
-from iotdb_cluster.types.wording import counted, plural
 
 log = structlog.get_logger()
 

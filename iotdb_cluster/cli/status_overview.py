@@ -8,9 +8,9 @@ from iotdb_cluster.cli.status_tables import moves_table, node_state, show_notice
 from iotdb_cluster.cli.tables import titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import ClusterStatus
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.zones import zone_of
 
 

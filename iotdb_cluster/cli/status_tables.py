@@ -12,8 +12,8 @@ from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.report import group_name
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.report import group_name
 from iotdb_cluster.types.zones import zone_of
 
 DATABASES_SHOWN = 10

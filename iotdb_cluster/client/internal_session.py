@@ -12,7 +12,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.devices import STRONG_READS, DeviceScan
-from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
+from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, REPORTS_REFUSALS
 
 log = structlog.get_logger()
 

@@ -9,8 +9,8 @@ import structlog
 
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, Unsupported
-from iotdb_cluster.types.jobs import NAME_MAX_CHARACTERS, Incident, JobState, JobStatus
-from iotdb_cluster.types.wording import printable
+from iotdb_cluster.types.messages.wording import printable
+from iotdb_cluster.types.status.jobs import NAME_MAX_CHARACTERS, Incident, JobState, JobStatus
 
 log = structlog.get_logger()
 

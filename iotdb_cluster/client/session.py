@@ -31,14 +31,14 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.storage.columns.device_pages import Devices
 from iotdb_cluster.tls import File
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.devices import RowChoice
 from iotdb_cluster.types.dialect import DIALECT_VARIABLE, SqlDialect
-from iotdb_cluster.types.jobs import JobStatus
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.report import Report
 from iotdb_cluster.types.schema import DEFAULT_ENCODING, Compression, DataType, Encoding
-from iotdb_cluster.types.time_zones import normalised, zone_of
+from iotdb_cluster.types.status.jobs import JobStatus
+from iotdb_cluster.types.status.report import Report
 
 FETCH_ROWS = 10_000
 

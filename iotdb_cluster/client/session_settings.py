@@ -6,8 +6,8 @@ from iotdb_cluster.client.connections.logins import Account
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.statements import SetConsistencyLevel, SetTimeZone
+from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import SqlDialect
-from iotdb_cluster.types.time_zones import normalised
 
 
 def keep_setting(account: Account, sql: str) -> None:

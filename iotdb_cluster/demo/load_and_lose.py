@@ -15,7 +15,7 @@ from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.demo.time_line import INDENT, TimeLine
 from iotdb_cluster.demo.writers import Loader, create_databases
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 NODE_COUNT = 3
 LOSE_AT, RETURN_AT = 0.5, 0.75

@@ -9,7 +9,7 @@ from itertools import product
 from math import prod
 
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 
 Value = bool | int | float | str | bytes | None
 

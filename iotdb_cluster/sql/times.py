@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
 
-from iotdb_cluster.types.datetimes import from_datetime, to_datetime
+from iotdb_cluster.types.dates.datetimes import from_datetime, to_datetime
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 
 _TIMESTAMP = re.compile(

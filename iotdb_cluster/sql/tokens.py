@@ -9,7 +9,7 @@ from iotdb_cluster.sql.limits import MAX_TOKENS, MAX_TOKENS_OF_ROWS, MAX_WORD_CH
 from iotdb_cluster.sql.names import WORD, name_around, quotes_hint
 from iotdb_cluster.sql.parse_error import SHOWN_CHARACTERS, ParseError, shown
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 
 _NAME = rf"{WORD}:@\#$\u2e80-\u9fff"
 # A greedy group needs about 200 bytes for each repetition. So a repeated group is possessive, or has an upper bound.

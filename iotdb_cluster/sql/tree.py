@@ -6,7 +6,7 @@ from enum import StrEnum
 from iotdb_cluster.sql.expressions import Constant, Expression
 from iotdb_cluster.sql.statements import QueryStatement
 from iotdb_cluster.sql.times import CalendarDuration
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 

@@ -6,8 +6,8 @@ from operator import attrgetter
 from typing import overload
 
 from iotdb_cluster.errors import BlockMustBeSplit
-from iotdb_cluster.types.frozen import value
-from iotdb_cluster.types.old_wording import MUST_BE_DIVIDED
+from iotdb_cluster.types.helpers.frozen import value
+from iotdb_cluster.types.messages.old_wording import MUST_BE_DIVIDED
 from iotdb_cluster.types.schema import DataType, Properties
 from iotdb_cluster.types.write_rules import V2020_WRITES, WriteRules
 

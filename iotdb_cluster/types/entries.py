@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 
 from iotdb_cluster.types.formats import FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6, FORMAT_7, FORMAT_8
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
 
 

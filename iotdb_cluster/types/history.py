@@ -11,7 +11,7 @@ from itertools import pairwise
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.entries import Entry, EntryKind
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex, Term
 
 HISTORY_MAX_TERMS = 256

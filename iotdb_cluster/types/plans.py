@@ -7,7 +7,7 @@ client's `insertBatch`. Those of a block are little-endian, as in memory and in 
 from enum import IntEnum
 
 from iotdb_cluster.types.block import Block, Packed
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurement, Properties
 

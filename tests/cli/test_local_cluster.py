@@ -10,7 +10,7 @@ from iotdb_cluster.cli.local.cluster import LocalCluster, why_not_ready
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.server.node.configuration.config import load
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import GroupReport, Report
+from iotdb_cluster.types.status.report import GroupReport, Report
 
 NODES = tuple(Node("127.0.0.1", 9000 + n, NodeId(n), 40_000 + n) for n in (1, 2, 3))
 

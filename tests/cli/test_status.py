@@ -15,7 +15,7 @@ from iotdb_cluster.client.admin import status as admin
 from iotdb_cluster.client.admin.status import ask_cluster, merge_reports
 from iotdb_cluster.errors import CommandRefused, MalformedInput, NotAuthenticated, Unreachable
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, Sample
+from iotdb_cluster.types.status.report import DatabaseReport, MoveReport, Report, Sample
 from tests.client.reports import NODES, at, blind, group, healthy, report
 
 LONG_NAMES = tuple(dataclasses.replace(node, identifier=NodeId(2_000_000_000 + node.identifier)) for node in NODES)

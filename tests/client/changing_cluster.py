@@ -2,7 +2,7 @@
 
 from iotdb_cluster.client.admin import node_changes
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 ME, OTHER, LEAVER = NodeId(1), NodeId(2), NodeId(3)
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import GroupReport, Report
+from iotdb_cluster.types.status.report import GroupReport, Report
 
 NODES = tuple(Node("127.0.0.1", 9000 + n, NodeId(n), 40_000 + n) for n in (1, 2, 3))
 HEADERS = (None, 1, 2, 3)

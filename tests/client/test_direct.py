@@ -21,7 +21,7 @@ from iotdb_cluster.protocol.rpc.listener import ThriftServer
 from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.buckets import BUCKETS, bucket_of
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import GroupReport, Report
+from iotdb_cluster.types.status.report import GroupReport, Report
 from tests.client.rig import ClientPort, client_ports, lost, status
 from tests.protocol.rpc.rig import serving
 

@@ -4,7 +4,7 @@ from structlog.testing import capture_logs
 
 from iotdb_cluster.client.jobs import JobReporter
 from iotdb_cluster.errors import NoLeader, Unsupported
-from iotdb_cluster.types.jobs import Incident, JobState
+from iotdb_cluster.types.status.jobs import Incident, JobState
 
 
 class Cluster:

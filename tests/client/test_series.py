@@ -17,8 +17,8 @@ from iotdb_cluster.protocol.rpc.dispatch import Access, Method
 from iotdb_cluster.protocol.rpc.listener import ThriftServer
 from iotdb_cluster.protocol.wire.idl import STRUCTS
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
+from iotdb_cluster.types.status.report import GroupReport, Report
 from tests.protocol.rpc.rig import serving
 
 GROUP = "root.a"

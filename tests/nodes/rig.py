@@ -34,8 +34,8 @@ from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.types.report import GroupReport, Report
 from iotdb_cluster.types.schema import Compression, DataType, Encoding
+from iotdb_cluster.types.status.report import GroupReport, Report
 from tests.nodes.first_elections import early_first_elections
 from tests.ports import unused_ports
 

@@ -12,7 +12,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.cluster.metagroup.peers import introductions
 from iotdb_cluster.errors import RequestError, Unsupported
 from iotdb_cluster.types.formats import FORMAT_5
-from iotdb_cluster.types.jobs import JobStatus
+from iotdb_cluster.types.status.jobs import JobStatus
 from tests.nodes.rig import new_nodes, running, wait_for
 
 PASSWORD = "a secret"

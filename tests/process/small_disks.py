@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 
 from iotdb_cluster.cli.local.running_clusters import note_cluster
 from iotdb_cluster.system.free_space import NO_SPACE
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 OTHER_FILE = "other"
 """The file of the program that fills a disk."""

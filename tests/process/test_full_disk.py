@@ -15,7 +15,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import DiskNearlyFull, RequestError
 from iotdb_cluster.storage.timeseries.jobs.flush import file_name
 from iotdb_cluster.system.ballast import BALLAST_FILE
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.process.clusters import address, report_of
 from tests.process.conftest import wait_for
 from tests.process.small_disks import OTHER_FILE, fill, running_on_small_disks, set_quota

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.status.report import group_name
 from tests.apps.gateway.rig import gateway, metrics
 from tests.process.clusters import all_written
 from tests.process.conftest import wait_for

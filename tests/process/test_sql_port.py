@@ -18,7 +18,7 @@ from iotdb_cluster.apps.standard_sql.confinement import NETWORK_VERSION, landloc
 from iotdb_cluster.cli.local.cluster import LOOPBACK, LocalCluster
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.sql_process import SETTINGS_VARIABLE
+from iotdb_cluster.types.processes.sql_process import SETTINGS_VARIABLE
 from tests.apps.gateway.rig import Http
 from tests.apps.standard_sql.port.rig import ENDLESS, Wire
 from tests.nodes.rig import one_node

@@ -11,7 +11,7 @@ import pytest
 
 from iotdb_cluster.cli.local.client_environment import client_variables
 from iotdb_cluster.server.node.configuration.config import load
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.process.conftest import PROJECT, wait_for
 from tests.process.machines import CLIENT_PORT, PASSWORD, Machine, collecting, play, start_all
 from tests.project.followers import Followers

@@ -7,8 +7,8 @@ import pytest
 from iotdb_cluster.cluster.controllers import loop
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.raft.events import TransferLeadership
+from iotdb_cluster.types.helpers.passwords import matches_secret
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.passwords import matches_secret
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode
 

@@ -11,7 +11,7 @@ from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import file_name
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE
 from iotdb_cluster.types.disk import Wait
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.cluster.spread_scene import SpreadScene
 
 pytestmark = pytest.mark.slow

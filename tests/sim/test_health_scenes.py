@@ -19,8 +19,8 @@ from iotdb_cluster.cluster.transfer.pull import RateLimit
 from iotdb_cluster.errors import Busy, DiskNearlyFull
 from iotdb_cluster.pending import pause
 from iotdb_cluster.types.identity import META_GROUP, address_text
-from iotdb_cluster.types.links import Links
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.links import Links
+from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import Background
 from tests.sim.cluster.scene import Scene

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfoNotFoundError
 import pytest
 
 from iotdb_cluster.cluster.controllers.retention import query_zones
-from iotdb_cluster.types import recorded_zones
+from iotdb_cluster.types.dates import recorded_zones
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import QueryScene
 

@@ -10,7 +10,7 @@ from iotdb_cluster.protocol.rpc.transport import Port
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from iotdb_cluster.types.generations import OLD_GENERATION
-from iotdb_cluster.types.passwords import has_parameters, matches_secret
+from iotdb_cluster.types.helpers.passwords import has_parameters, matches_secret
 from iotdb_cluster.types.plans import SetStorageGroupPlan
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.scene import Scene

@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.server.requests.logins import Logins
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT, Feature
-from iotdb_cluster.types.passwords import OLD_COST, cost_of, has_parameters, matches_secret, salt_of
+from iotdb_cluster.types.helpers.passwords import OLD_COST, cost_of, has_parameters, matches_secret, salt_of
 from tests.sim.cluster.moving_scene import MovingScene
 
 pytestmark = pytest.mark.slow

@@ -8,8 +8,8 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.formats import FORMAT_7
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.sizes import MIB
 from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
 from tests.sim.cluster.two_sites import TARGET, Site, TwoSites

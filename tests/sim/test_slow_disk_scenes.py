@@ -8,8 +8,8 @@ from iotdb_cluster.cluster.controllers.leaders import disk_judge
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.links import Links
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.links import Links
+from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.latency import Traffic
 from tests.sim.cluster.node import Stalls
 from tests.sim.cluster.oracle import Fate

@@ -6,10 +6,10 @@ import pytest
 
 from iotdb_cluster import zone_rules
 from iotdb_cluster.cluster.controllers.retention import pending_windows, query_zones
-from iotdb_cluster.types import recorded_zones
-from iotdb_cluster.types.clock_changes import LISTED_S, ClockChange
+from iotdb_cluster.types.dates import recorded_zones
+from iotdb_cluster.types.dates.clock_changes import LISTED_S, ClockChange
+from iotdb_cluster.types.dates.recorded_zones import RecordedZone
 from iotdb_cluster.types.formats import FORMAT_7
-from iotdb_cluster.types.recorded_zones import RecordedZone
 from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import QueryScene

@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.types.formats import FORMAT_5
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 from tests.sim.cluster.followers import Followers
 from tests.sim.cluster.moving_scene import MovingScene
 

@@ -27,8 +27,8 @@ from iotdb_cluster.apps.gateway.monitoring import MEANINGS
 from iotdb_cluster.client.admin.health.checks import CHECKS
 from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.status import CopyStatus, MoveStatus
-from iotdb_cluster.types import report
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.status import report
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import ROOT, Answer, Http
 from tests.project import generated

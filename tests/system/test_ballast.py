@@ -6,7 +6,7 @@ import os
 import pytest
 
 from iotdb_cluster.system.ballast import BALLAST_FILE, SLACK_BYTES, Ballast
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.thread_patches import patch_for_this_thread
 
 

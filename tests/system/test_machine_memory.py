@@ -4,7 +4,7 @@ import pytest
 
 from iotdb_cluster.server.node.configuration.memory_defaults import lowered_defaults
 from iotdb_cluster.system.machine_memory import PLENTY, Memory, read_memory
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 MACHINE = {"proc/meminfo": "MemTotal:  8192000 kB\nMemAvailable:  4096000 kB\nHugePages_Total:  0\n"}
 UNIT = "sys/fs/cgroup/system.slice/iotdb-cluster.service"

@@ -5,7 +5,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from iotdb_cluster.types.datetimes import from_datetime, to_datetime
+from iotdb_cluster.types.dates.datetimes import from_datetime, to_datetime
 from iotdb_cluster.types.precision import Precision
 
 BERLIN = ZoneInfo("Europe/Berlin")

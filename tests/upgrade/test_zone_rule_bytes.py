@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.reader import read_all
-from iotdb_cluster.types.clock_changes import ClockChange, RecordedRules
+from iotdb_cluster.types.dates.clock_changes import ClockChange, RecordedRules
 from iotdb_cluster.types.precision import Precision
 
 HOUR_MS = 3_600_000

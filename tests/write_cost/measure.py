@@ -19,7 +19,7 @@ from iotdb_cluster.server.services.current.record_batches import current_codec
 from iotdb_cluster.server.services.methods import current_client_service
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.sim.cluster.calls import Endpoint, SimConnection
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.network import Weather

@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from iotdb_cluster.errors import MalformedInput
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 DECODED_MAX_MB = 512
 USUAL_BYTES = 16 * MIB

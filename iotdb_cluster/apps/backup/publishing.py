@@ -31,10 +31,10 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.memory.deletions import Span, spans_without
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.lost_files import FileLoss
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.wording import counted
 
 WINDOW_BYTES = 256 << 20
 """About so many bytes of data files are in the temporary directory at a time."""

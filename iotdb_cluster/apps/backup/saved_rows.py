@@ -18,9 +18,9 @@ from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
-from iotdb_cluster.types.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.widening import as_copy
 
 SERIES_PER_CALL = 1_000

@@ -21,9 +21,9 @@ from iotdb_cluster.system.journald import LogHandler, is_journal, print_error, w
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.text_log import text_renderers
 from iotdb_cluster.tls import Certificates, CheckedCertificates, Tls
-from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.dates.time_zones import normalised
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.processes.gateway_proof import GATEWAY_KEY_VARIABLE
 
 DEFAULT_NODE = "127.0.0.1:55560"
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import GroupReport, Report, group_name
+from iotdb_cluster.types.status.report import GroupReport, Report, group_name
 
 ELECTION_TIMEOUTS = 4
 """An election may take so many timeouts, with split votes. Meanwhile requests wait, and the node stays ready."""

@@ -23,7 +23,7 @@ from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import NoLeader, RequestError
-from iotdb_cluster.types.report import SECONDS, Report, Sample, group_name
+from iotdb_cluster.types.status.report import SECONDS, Report, Sample, group_name
 
 VERSION_FOR_INFLUX = "2.7.0"
 

@@ -29,8 +29,8 @@ from iotdb_cluster.apps.gateway.threads import ThreadQueue, WorkKind, kind_of_wo
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import Busy, RequestError
 from iotdb_cluster.types.identity import caller_ip
-from iotdb_cluster.types.refused_writes import is_listed
-from iotdb_cluster.types.report import SECONDS
+from iotdb_cluster.types.status.refused_writes import is_listed
+from iotdb_cluster.types.status.report import SECONDS
 
 log = structlog.get_logger()
 

@@ -10,7 +10,7 @@ import pyarrow as pa
 from iotdb_cluster.apps.import_export.csv_output import csv_of, written_parts
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.datetimes import date_text
+from iotdb_cluster.types.dates.datetimes import date_text
 
 CSV = "text/csv"
 ARROW = "application/vnd.apache.arrow.stream"

@@ -11,8 +11,8 @@ from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import FETCH_ROWS, MAY_WRITE, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
-from iotdb_cluster.types.bounded_cache import BoundedCache
-from iotdb_cluster.types.gateway_proof import forwarded_for
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
 IDLE_S = 60.0
 LOGIN_MAX_S = 30.0

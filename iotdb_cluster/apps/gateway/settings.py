@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 BODIES_MAX_BYTES = 256 * MIB
 

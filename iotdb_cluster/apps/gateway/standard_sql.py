@@ -26,7 +26,7 @@ from iotdb_cluster.apps.standard_sql.protocol.rows import text_cells
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import MalformedInput, RequestError
-from iotdb_cluster.types.gateway_proof import forwarded_for
+from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
 ROW_LIMIT = 10_000
 PARAMETERS_MAX_COUNT = 65_535

@@ -14,7 +14,7 @@ from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import NoLeader, RequestError
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 TIMEOUT_MS = 2_000
 

@@ -27,7 +27,7 @@ from iotdb_cluster.apps.line_protocol.values import (
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.storage.columns.mistaken_units import mistaken_units
 from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.precision import Precision, wrong_unit
 
 PRECISIONS = {

@@ -18,7 +18,7 @@ from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.storage.columns.blocks import Positions
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import ROOT, check_device, node_of
 from iotdb_cluster.types.tag_paths import keyed_name, reserved_name
 

@@ -21,7 +21,7 @@ from iotdb_cluster.apps.line_protocol.spans import (
 from iotdb_cluster.client.tables.mixed_rows import Field
 from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.shapes import SKIPPED, Shapes
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType, Properties, properties_of

@@ -23,11 +23,11 @@ from iotdb_cluster.errors import ClusterError, PathExists, RequestError, StatusC
 from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.storage.columns.values import fitting, rounding_error
 from iotdb_cluster.storage.timeseries.schema.shapes import wrong_type
-from iotdb_cluster.types.old_wording import below_series
+from iotdb_cluster.types.messages.old_wording import below_series
+from iotdb_cluster.types.messages.wording import printable
 from iotdb_cluster.types.paths import node_of, nodes_of, series_path, stored_path
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.wording import printable
 
 log = structlog.get_logger()
 

@@ -18,7 +18,7 @@ from iotdb_cluster.apps.mqtt.values import Point, point_at, rows_of
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import ErrorKind, RequestError, RowsRefused, StatusCode, StatusError
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.refused_writes import is_listed
+from iotdb_cluster.types.status.refused_writes import is_listed
 
 _CODES_OF_BAD_VALUES = frozenset(
     {

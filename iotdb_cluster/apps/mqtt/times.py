@@ -17,8 +17,8 @@ from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.errors import CommandRefused
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
+from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.precision import FIRST_SET_TIME_S, LEAST_TIME, Precision
-from iotdb_cluster.types.wording import duration_in_words
 
 _LEAST_EPOCH = 10**8
 """A smaller number is before 1974 in any unit. It is rather the time since the sensor started."""

@@ -14,10 +14,10 @@ from iotdb_cluster.errors import RequestError, ValueRefused
 from iotdb_cluster.protocol.payloads.packed_rows import CELLS_MAX, pack_rows
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
 from iotdb_cluster.types.backlog import Span
-from iotdb_cluster.types.datetimes import exact_time_text
+from iotdb_cluster.types.dates.datetimes import exact_time_text
+from iotdb_cluster.types.helpers.sizes import CALL_BYTES, MIB
 from iotdb_cluster.types.pipes import Removal
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.sizes import CALL_BYTES, MIB
 
 _ROWS_MAX_BYTES = 16 * MIB
 """For the rows of a request before they are packed. Long strings that repeat themselves pack into next to nothing."""

@@ -17,9 +17,9 @@ from iotdb_cluster.sql.rules import CURRENT
 from iotdb_cluster.storage.columns.arrow_arrays import column_to_arrow, devices_to_arrow, times_to_arrow
 from iotdb_cluster.storage.columns.blocks import DeviceRows, joined
 from iotdb_cluster.system.new_files import make_directories, sync_directory, synced
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.pipes import PipeRefused
 from iotdb_cluster.types.schema import ALIAS, ATTRIBUTE, TAG, Measurement
-from iotdb_cluster.types.sizes import MIB
 
 LABELS_FILE = "_labels"
 """It has SQL statements. `import` passes over a file with such a name."""

@@ -12,10 +12,10 @@ from iotdb_cluster.apps.pipe.pieces import Piece, Pieces, Selection
 from iotdb_cluster.apps.pipe.schema_differences import device_differences, left_out_series, left_out_text, series_text
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import Span, joined
-from iotdb_cluster.types.datetimes import exact_time_text
+from iotdb_cluster.types.dates.datetimes import exact_time_text
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.pipes import DIGEST_MAX_POINTS, ExpiredTimes, PipeSchema, SeriesKey
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.wording import counted
 
 WAIT_MAX_S = 120.0
 """How long to wait for a running sender, which may be about to deliver what seems to be missing."""

@@ -22,8 +22,8 @@ from iotdb_cluster.apps.standard_sql.node_address import NodeAddress
 from iotdb_cluster.server.node.host.logging import set_up_logging
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.open_files import allow_open_files
-from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
-from iotdb_cluster.types.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
+from iotdb_cluster.types.processes.gateway_proof import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.processes.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 
 NICENESS = 5
 """When CPU time is short, the node's writes go first."""

@@ -11,8 +11,8 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.types.old_wording import QUERY_KILLED
-from iotdb_cluster.types.sql_process import STATEMENT_MAX_CHARACTERS, PortQuery, QueryRequest
+from iotdb_cluster.types.messages.old_wording import QUERY_KILLED
+from iotdb_cluster.types.processes.sql_process import STATEMENT_MAX_CHARACTERS, PortQuery, QueryRequest
 
 ACTIVE = "active"
 IDLE = "idle"

@@ -3,7 +3,7 @@
 from enum import StrEnum
 
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
-from iotdb_cluster.types.old_wording import QUERY_KILLED
+from iotdb_cluster.types.messages.old_wording import QUERY_KILLED
 
 
 class SqlState(StrEnum):

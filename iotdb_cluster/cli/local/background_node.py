@@ -40,8 +40,8 @@ from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, Ide
 from iotdb_cluster.storage.partition.zones import IDENTIFIERS
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.needed_members import group_that_needs
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.needed_members import group_that_needs
+from iotdb_cluster.types.status.report import Report
 
 OUTPUT_FILE = "log/output.txt"
 """The output of a node in the background."""

@@ -34,8 +34,8 @@ from iotdb_cluster.settings import PG_PORT, RPC_PORT, Settings, new_secret
 from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.system.new_files import make_directories, write_file
-from iotdb_cluster.types.report import Report
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.report import Report
 
 LOOPBACK = "127.0.0.1"
 REMEMBERED = "cluster.json"

@@ -36,7 +36,7 @@ from iotdb_cluster.storage.logstore.disk import LOCK_FILE, is_in_use
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 from iotdb_cluster.system.new_files import write_file
 from iotdb_cluster.types.identity import Node, address_text
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 from iotdb_cluster.types.zones import zone_of
 
 if TYPE_CHECKING:

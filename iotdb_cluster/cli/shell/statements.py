@@ -23,7 +23,7 @@ from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.system.new_files import synced
 from iotdb_cluster.types.dialect import SqlDialect
-from iotdb_cluster.types.wording import plural
+from iotdb_cluster.types.messages.wording import plural
 
 _PICTURE = re.compile(r"""(?!select\s)(?P<path>(?P<quote>['"]?).+?\.png(?P=quote))(?:\s|$)""", re.IGNORECASE)
 """The file at the start of the arguments of `\\plot`. Its path may have spaces, with or without quotes."""

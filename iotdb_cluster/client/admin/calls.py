@@ -22,7 +22,7 @@ from iotdb_cluster.protocol.rpc.handshake import Greeting
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError
 from iotdb_cluster.types.identity import LogIndex, NodeId, address_text
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 META_SERVICE = "MetaExtension"
 DATA_SERVICE = "DataExtension"

@@ -21,8 +21,8 @@ from iotdb_cluster.errors import (
     Unreachable,
 )
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.report import NO_ANSWER_YET, MoveReport, Report
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.report import NO_ANSWER_YET, MoveReport, Report
 
 AGREE = -1
 REJECT = -3

@@ -15,8 +15,8 @@ from iotdb_cluster.client.admin.health.zone_verdict import zones_in
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.errors import CommandRefused, NotAuthenticated, RequestError
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
-from iotdb_cluster.types.report import DatabaseReport, MoveReport, Report, group_name
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.report import DatabaseReport, MoveReport, Report, group_name
 
 ANSWER_TIMEOUT_MS = 2_000
 SURVEY_PAUSE_S = 0.25

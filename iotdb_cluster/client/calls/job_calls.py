@@ -5,7 +5,7 @@ from iotdb_cluster.client.connections.statuses import check
 from iotdb_cluster.errors import RemoteError, RequestError, StatusCode, Unsupported
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.protocol.wire.codec import ApplicationError
-from iotdb_cluster.types.jobs import Incident, JobStatus
+from iotdb_cluster.types.status.jobs import Incident, JobStatus
 
 
 def report_job(logins: Logins, status: JobStatus, within_ms: int | None) -> None:

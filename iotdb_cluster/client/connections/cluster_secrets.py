@@ -11,7 +11,7 @@ from iotdb_cluster.protocol.network.local_node import has_run_here, known_member
 from iotdb_cluster.settings import SECRET_VARIABLE, Settings
 from iotdb_cluster.system.secret_files import secret_in_environment
 from iotdb_cluster.tls import Certificates, File, Tls
-from iotdb_cluster.types.child_environment import TLS_VARIABLES
+from iotdb_cluster.types.processes.child_environment import TLS_VARIABLES
 
 _known: dict[Address, str] = {}
 """By the address of a meta port or data port, because a process may deal with several clusters."""

@@ -17,7 +17,7 @@ from iotdb_cluster.types.dialect import NODE_FORMAT, NOT_CHOSEN, SQL, WAIT_MAX, 
 from iotdb_cluster.types.formats import FORMAT_1
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 SERVICE = "ClientExtension"
 """Has the calls of `TSIService`, which every server knows, and those of this project."""

@@ -9,7 +9,7 @@ from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.buckets import buckets_of
 from iotdb_cluster.types.identity import NodeId, Term
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 ROUTES_FOR_S = 10.0
 """Leaders change without notice, so the nodes are asked again after this time."""

@@ -18,7 +18,7 @@ from iotdb_cluster.errors import (
     StatusCode,
     StatusError,
 )
-from iotdb_cluster.types.old_wording import BEING_RESTORED, kind_by_wording
+from iotdb_cluster.types.messages.old_wording import BEING_RESTORED, kind_by_wording
 
 _KINDS: dict[int, type[RequestError]] = {
     kind.code: kind for kind in (DiskNearlyFull, NotReady, OutcomeUnknown, NoLeader, ReadOnly)

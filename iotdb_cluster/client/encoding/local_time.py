@@ -5,7 +5,7 @@ from datetime import datetime
 from pathlib import Path
 
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.dates.time_zones import normalised
 
 _UTC_NAMES = frozenset({"UTC", "UCT", "Universal", "Zulu"})
 

@@ -14,8 +14,8 @@ from numpy.typing import NDArray
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.columns.frames import Mask, merged_times
 from iotdb_cluster.storage.columns.values import NATIVE, unpacked_column
-from iotdb_cluster.types.bits import every_bit
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.bits import every_bit
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 _SHORT_ROWS = 1_000

@@ -6,8 +6,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from iotdb_cluster.types.dates.time_zones import has_rules, zone_of
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import has_rules, zone_of
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY_S = 86_400

@@ -14,7 +14,7 @@ from numpy.typing import ArrayLike, NDArray
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.protocol.payloads.reader import blob
 from iotdb_cluster.storage.columns.values import PACKED
-from iotdb_cluster.types.datetimes import from_datetime
+from iotdb_cluster.types.dates.datetimes import from_datetime
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME, Precision
 from iotdb_cluster.types.schema import DataType
 

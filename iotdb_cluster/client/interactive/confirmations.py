@@ -10,12 +10,12 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.tree import Query
+from iotdb_cluster.types.messages.wording import counted, duration_in_words, plural
 from iotdb_cluster.types.paths import WILDCARD, split_series
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.ttl_rules import rule_for
-from iotdb_cluster.types.wording import counted, duration_in_words, plural
 
 MOST_COUNTED_SERIES = 100_000
 """To count the points of more series would keep the user waiting for too long."""

@@ -10,11 +10,11 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import RULES, Rules
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.paths import ROOT, WILDCARD, name_of, nodes_of, split_series, stored_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.time_zones import normalised, zone_of
 from iotdb_cluster.types.ttl_rules import rule_for
 
 

@@ -15,10 +15,10 @@ from numpy.typing import ArrayLike, NDArray
 from iotdb_cluster.client.tables.local_times import utc_times_in_order
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.storage.columns.mistaken_units import UNITS_NS, mistaken_units
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import stored_node
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType, LogicalType
-from iotdb_cluster.types.wording import counted
 
 if TYPE_CHECKING:
     from pandas import DataFrame, Index

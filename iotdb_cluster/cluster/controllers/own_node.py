@@ -5,7 +5,7 @@ from typing import Protocol
 
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 
 
 class OwnNode(Protocol):

@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.types.identity import GroupId, LogIndex, NodeId
-from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.status.report import group_name
 
 log = structlog.get_logger()
 

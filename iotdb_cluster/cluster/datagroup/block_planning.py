@@ -29,7 +29,7 @@ from iotdb_cluster.storage.columns.values import DECIMALS, NUMBERS, WIDER, Value
 from iotdb_cluster.storage.timeseries.schema.shapes import wrong_type
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.types.block import Block
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, check_measurement, series_path, split_series
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType, Measurement

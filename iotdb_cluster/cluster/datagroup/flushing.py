@@ -16,8 +16,8 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob, Job
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import WaitingSpace
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
-from iotdb_cluster.types.sizes import MIB
 
 AWAITED_FACTOR = 10
 """A leader keeps so many times `log_keep_entries` for a follower that is off."""

@@ -44,10 +44,10 @@ from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.entries import PLAN_KINDS, Entry, format_of
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
 from iotdb_cluster.types.plans import BlockPlan
-from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -35,8 +35,8 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.block import Block, BlockColumn, must_be_divided
 from iotdb_cluster.types.entries import PLAN_FORMATS, EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.frozen import value
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation, Named, named
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import Slot
 from iotdb_cluster.types.plans import (
     BlockListPlan,

@@ -18,9 +18,9 @@ from iotdb_cluster.protocol.payloads.moves import named_slots
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, LogIndex, NodeId
 from iotdb_cluster.types.plans import PlanKind
-from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

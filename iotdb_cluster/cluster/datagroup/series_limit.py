@@ -21,10 +21,10 @@ from iotdb_cluster.storage.timeseries.schema.sizes import (
     template_bytes,
 )
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId, address_text
 from iotdb_cluster.types.plans import BlockPlan, CreateSeriesPlan
 from iotdb_cluster.types.schema import Measurement
-from iotdb_cluster.types.sizes import MIB
 
 
 class Allowance(NamedTuple):

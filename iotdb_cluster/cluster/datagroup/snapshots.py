@@ -43,11 +43,11 @@ from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot, decode_snapshot
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.store import GroupStore
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.report import SnapshotReport
-from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.snapshots import DataSnapshot, FileSnapshot, RemoteFile
+from iotdb_cluster.types.status.report import SnapshotReport
 
 log = structlog.get_logger()
 

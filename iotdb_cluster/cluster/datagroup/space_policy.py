@@ -7,7 +7,7 @@ from iotdb_cluster.cluster.datagroup.snapshots import Member
 from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.storage.timeseries.jobs.flush import Job
 from iotdb_cluster.types.disk import Wait, WaitingSpace
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 WORTH_FLUSH_BYTES = MIB
 """A flush is worth it if it removes so many bytes of files, such as those of an expired partition."""

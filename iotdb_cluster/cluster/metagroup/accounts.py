@@ -11,7 +11,7 @@ from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, text
 from iotdb_cluster.types.format_1 import respelled
 from iotdb_cluster.types.formats import Feature
-from iotdb_cluster.types.passwords import has_parameters, salt_of
+from iotdb_cluster.types.helpers.passwords import has_parameters, salt_of
 from iotdb_cluster.types.paths import is_prefix
 
 NAME_MIN_CHARACTERS = 4

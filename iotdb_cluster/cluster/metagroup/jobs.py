@@ -10,7 +10,7 @@ from typing import NamedTuple
 from iotdb_cluster.errors import MalformedInput, MetadataRefused, ValueRefused
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
 from iotdb_cluster.types.entries import EntryKind, Payload
-from iotdb_cluster.types.jobs import AGE_MAX_MS, Incident, JobState, JobStatus, JobTrouble
+from iotdb_cluster.types.status.jobs import AGE_MAX_MS, Incident, JobState, JobStatus, JobTrouble
 
 JOBS_MAX_COUNT = 2_000
 JOBS_OF_USER_MAX_COUNT = 250

@@ -45,8 +45,8 @@ from iotdb_cluster.cluster.raft.state import Draw, GroupState
 from iotdb_cluster.cluster.raft.succession import Offer
 from iotdb_cluster.cluster.raft.view import RaftView
 from iotdb_cluster.types.identity import EntryId, HardState, LeftMark, LogIndex, NodeId, Term
-from iotdb_cluster.types.links import Reluctance
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.status.links import Reluctance
 
 
 class Raft(RaftView):

@@ -9,7 +9,7 @@ from enum import Enum
 from iotdb_cluster.cluster.raft.events import Token
 from iotdb_cluster.cluster.raft.messages import Answer, Message
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, HardState, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
 

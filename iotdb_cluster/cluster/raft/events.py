@@ -2,7 +2,7 @@
 
 from iotdb_cluster.cluster.raft.messages import Answer, Message
 from iotdb_cluster.types.entries import Payload
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership

@@ -6,7 +6,7 @@ The core knows nothing of Thrift. `services` converts these to calls of the inte
 from enum import IntEnum
 
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId, Term
 

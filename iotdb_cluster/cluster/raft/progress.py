@@ -2,7 +2,7 @@
 
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex
 
 APPEND_SHARE_MIN = 1 / 256

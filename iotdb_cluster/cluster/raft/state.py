@@ -11,8 +11,8 @@ from iotdb_cluster.errors import EntriesContradicted, LogDiverged
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.history import History
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState, LeftMark, LogIndex, NodeId, Term
-from iotdb_cluster.types.links import Reluctance
 from iotdb_cluster.types.membership import Membership
+from iotdb_cluster.types.status.links import Reluctance
 
 Draw = Callable[[int, int], int]
 """`draw(low, high)` returns a random number, both ends included."""

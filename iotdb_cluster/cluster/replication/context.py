@@ -12,8 +12,8 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries
 from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.helpers.passwords import Hasher
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.passwords import Hasher
 
 
 class AddressBook(Protocol):

@@ -8,8 +8,8 @@ from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.links import Links
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.links import Links
+from iotdb_cluster.types.status.report import Report
 
 # Answers to `addNode` and `removeNode` (docs/internals/wire/cluster.md).
 AGREE = -1

@@ -20,7 +20,7 @@ from iotdb_cluster.errors import NoReplica, RequestError
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.storage.logstore.journal import Journal
 from iotdb_cluster.types.identity import META_GROUP, EntryId, GroupId
-from iotdb_cluster.types.old_wording import NOT_A_MEMBER
+from iotdb_cluster.types.messages.old_wording import NOT_A_MEMBER
 
 T = TypeVar("T")
 

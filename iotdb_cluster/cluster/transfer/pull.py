@@ -12,7 +12,7 @@ from iotdb_cluster.pending import pause
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
 from iotdb_cluster.types.disk import Disk
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 PULL_BYTES = MIB
 """The size of one read. It is small, so that a heartbeat never waits long for it."""

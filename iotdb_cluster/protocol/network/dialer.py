@@ -10,8 +10,8 @@ from contextlib import ExitStack, suppress
 from typing import cast
 
 from iotdb_cluster.protocol.network.host_names import HostName, host_name
-from iotdb_cluster.types.child_environment import CONNECT_TO_VARIABLE
 from iotdb_cluster.types.identity import address_text, is_host_name
+from iotdb_cluster.types.processes.child_environment import CONNECT_TO_VARIABLE
 
 HEAD_START_S = 0.25
 """The time for one address of a name, before the next one is tried beside it. RFC 8305 advises this value."""

@@ -6,8 +6,8 @@ from pathlib import Path
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import SeedNode, Settings, parse_seed_nodes, seed_nodes_text
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, decode_identity
-from iotdb_cluster.types.child_environment import CONNECT_TO_VARIABLE
 from iotdb_cluster.types.identity import Node, address_text, host_to_reach
+from iotdb_cluster.types.processes.child_environment import CONNECT_TO_VARIABLE
 
 MEMBERS_FILE = "members"
 """The members in the form of `seed_nodes`. It is only a hint, which the node writes again after each start."""

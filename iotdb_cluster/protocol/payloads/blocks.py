@@ -26,7 +26,7 @@ from iotdb_cluster.types.block import (
     Packed,
     are_inside,
 )
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, PlanKind
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType, Properties
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, EXACT_TEXT_WRITES, RESULT_WRITES, V2020_WRITES, WriteRules

@@ -18,8 +18,8 @@ from iotdb_cluster.storage.columns.values import DECIMALS, NATIVE, Values, blank
 from iotdb_cluster.storage.timeseries.parquet import decimals
 from iotdb_cluster.storage.timeseries.parquet.decimals import Integers
 from iotdb_cluster.storage.timeseries.parquet.packed_arrays import PackedArrays, pack
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.sizes import MIB
 
 CELLS_MAX = 1 << 20
 """The most rows times columns. A few bytes can stand for any number of them, so the reader checks this first."""

@@ -14,7 +14,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES, Ticket
 from iotdb_cluster.system.fair_semaphore import POLL_S
 from iotdb_cluster.system.frame_budget import STEP_BYTES
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 FIRST_READ_MAX_BYTES = 256 * 1024
 """A connection that waits for a message reserves at most so much memory."""

@@ -9,7 +9,7 @@ from iotdb_cluster.cluster.datagroup.groups import DataGroups
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.system.ballast import SLACK_BYTES, Ballast
 from iotdb_cluster.types.disk import low_disk_bytes
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 log = structlog.get_logger()
 

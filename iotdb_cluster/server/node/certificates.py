@@ -7,7 +7,7 @@ from contextlib import suppress
 from iotdb_cluster.errors import Fault, StartRefused, TlsFailed
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import EXPIRED, NOT_YET_VALID, CheckedCertificates
-from iotdb_cluster.types.report import CERTIFICATE_DAYS, RENEWAL_DAYS, Sample
+from iotdb_cluster.types.status.report import CERTIFICATE_DAYS, RENEWAL_DAYS, Sample
 
 
 def node_certificates(settings: Settings) -> CheckedCertificates:

@@ -95,11 +95,11 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.damage import with_advice
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.passwords import Hasher, matches_secret
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, GroupId, Node, NodeId, address_text, is_host_name
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.passwords import Hasher, matches_secret
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.report import ProcessReport, Report
+from iotdb_cluster.types.status.report import ProcessReport, Report
 
 log = structlog.get_logger()
 

@@ -60,9 +60,9 @@ from iotdb_cluster.system.machine_memory import LargeQueries, read_memory
 from iotdb_cluster.system.open_files import allow_open_files
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.passwords import Hasher
-from iotdb_cluster.types.report import ProcessReport
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.passwords import Hasher
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.report import ProcessReport
 
 log = structlog.get_logger()
 

@@ -5,7 +5,7 @@ from enum import Enum, auto
 
 from iotdb_cluster.sql.expressions import Expression
 from iotdb_cluster.sql.rules import Rules
-from iotdb_cluster.types.datetimes import exact_time_text
+from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.precision import Precision
 
 

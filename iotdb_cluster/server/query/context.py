@@ -10,9 +10,9 @@ from iotdb_cluster.server.query.assumptions import Assumptions
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.machine_memory import LargeQueries
-from iotdb_cluster.types.old_wording import QUERY_KILLED, QUERY_TIMEOUT
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.messages.old_wording import QUERY_KILLED, QUERY_TIMEOUT
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.sizes import MIB
 
 CONSISTENCY_STRONG = "strong"
 

@@ -14,9 +14,9 @@ from iotdb_cluster.server.query.caches import QueryCaches
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.server.query.refusal_log import RefusalLog
 from iotdb_cluster.server.query.remote.calls import FragmentCalls, ReadRequest
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.sizes import MIB
 
 T = TypeVar("T")
 Request = TypeVar("Request", bound=ReadRequest)

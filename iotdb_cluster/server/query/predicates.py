@@ -17,7 +17,7 @@ from iotdb_cluster.storage.columns.frames import Mask, Points
 from iotdb_cluster.storage.columns.values import Value
 from iotdb_cluster.types import filters
 from iotdb_cluster.types.filters import Compare, CompareOp, Filter, FilterKind, Scalar, ValueClass
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 from iotdb_cluster.types.schema import DataType
 

@@ -4,7 +4,7 @@ import re
 import threading
 from typing import NamedTuple
 
-from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, RefusedWrite
+from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, RefusedWrite
 
 ENTRIES_MAX_COUNT = 500
 ENTRIES_OF_CLIENT_MAX_COUNT = 20

@@ -12,7 +12,7 @@ from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.server.query.rows import DataTypes, Rows, scattered
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import PACKED, PACKED_TIME, Values, native, unpacked_column
-from iotdb_cluster.types.bits import every_bit
+from iotdb_cluster.types.helpers.bits import every_bit
 from iotdb_cluster.types.schema import DataType
 
 LENGTH_BYTES = 4

@@ -7,7 +7,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.storage.columns.frames import Column, Mask, merged_times
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, Times, blank
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 DataTypes = tuple[DataType, ...]

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, TimeseriesSchema

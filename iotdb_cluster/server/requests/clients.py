@@ -20,11 +20,11 @@ from iotdb_cluster.server.requests.statements.executor import Statements
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import rules_at_login
 from iotdb_cluster.types.block import database_runs
+from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import SQL, WAIT_MAX, ClientProtocol
-from iotdb_cluster.types.gateway_proof import forwarded_address
 from iotdb_cluster.types.identity import GroupId, host_of
-from iotdb_cluster.types.refused_writes import REPORTS_REFUSALS
-from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.processes.gateway_proof import forwarded_address
+from iotdb_cluster.types.status.refused_writes import REPORTS_REFUSALS
 
 Address = tuple[str, int]
 

@@ -10,13 +10,13 @@ from iotdb_cluster.server.requests.permissions import MAINTAIN, READ_TIMESERIES,
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.sql.names import quoted
 from iotdb_cluster.sql.statements import DropJob
-from iotdb_cluster.types.datetimes import time_text
+from iotdb_cluster.types.dates.datetimes import time_text
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.jobs import Incident, JobStatus
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.time_zones import zone_of
+from iotdb_cluster.types.status.jobs import Incident, JobStatus
 
 _COLUMNS = (
     "Kind", "Name", "User", "State", "Reason", "LastReport", "Progress", "Counts", "LastFault", "LastFaultTime",

@@ -22,10 +22,10 @@ from iotdb_cluster.cluster.replication.group_client import GroupClient
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.pending import pause
 from iotdb_cluster.server.requests.sessions import Login
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.entries import EntryKind, Payload
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.passwords import Cost, cost_of, matches_secret
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.passwords import Cost, cost_of, matches_secret
 
 log = structlog.get_logger()
 

@@ -15,8 +15,8 @@ from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.paths import ROOT
-from iotdb_cluster.types.refused_writes import RefusedWrite, is_listed
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.status.refused_writes import RefusedWrite, is_listed
 
 CAUSES_OF_REQUEST_MAX_COUNT = 5
 

@@ -9,8 +9,8 @@ from iotdb_cluster.errors import ChangeRunning, DiskNearlyFull, RequestError
 from iotdb_cluster.storage.partition.removal_room import bytes_needed
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.types.disk import low_disk_bytes
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, address_text
-from iotdb_cluster.types.sizes import MIB
 
 CERTAIN_SHARE = 0.9
 """The sizes in the meta log may be a tenth too high."""

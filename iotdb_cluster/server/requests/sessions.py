@@ -10,8 +10,8 @@ from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.metagroup.accounts import Accounts
 from iotdb_cluster.errors import Busy, RequestError, StatusCode
 from iotdb_cluster.sql.rules import PLAIN_2020, Rules
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 SESSIONS_MAX_COUNT = 100_000
 """Maximum number on a node. It limits the memory that clients can use by many logins without a logout."""

@@ -25,6 +25,7 @@ from iotdb_cluster.server.requests.ingest.router import Router
 from iotdb_cluster.server.requests.regions import RegionPlan, to_regions
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import (
     CreateSeriesPlan,
@@ -36,7 +37,6 @@ from iotdb_cluster.types.plans import (
 )
 from iotdb_cluster.types.precision import LEAST_TIME
 from iotdb_cluster.types.schema import Measurement, TimeseriesSchema
-from iotdb_cluster.types.sizes import MIB
 
 _Delete = DeletePlan | DeleteTimeseriesPlan
 

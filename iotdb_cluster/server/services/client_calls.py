@@ -10,9 +10,9 @@ from iotdb_cluster.server.requests.refusals import record_refusals
 from iotdb_cluster.server.requests.sessions import Caller, Session
 from iotdb_cluster.server.requests.statements.updates import UpdateExecutor
 from iotdb_cluster.sql import statements as sql
+from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.paths import stored_path
-from iotdb_cluster.types.refused_writes import is_listed
-from iotdb_cluster.types.wording import warning_text
+from iotdb_cluster.types.status.refused_writes import is_listed
 
 Status = TypeVar("Status")
 RowHandler = Callable[[Any, Session], Awaitable[Any]]

@@ -27,7 +27,7 @@ from iotdb_cluster.protocol.rpc.transport import Invocation
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.types.history import CommittedHistory, decode_history, encode_history
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, Node, NodeId
-from iotdb_cluster.types.links import DiskSpeed, Links, Reluctance
+from iotdb_cluster.types.status.links import DiskSpeed, Links, Reluctance
 
 E = TypeVar("E", bound=IntEnum)
 

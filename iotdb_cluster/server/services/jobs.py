@@ -2,7 +2,7 @@
 
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.services.convert import ordinal
-from iotdb_cluster.types.jobs import Incident, JobState, JobStatus
+from iotdb_cluster.types.status.jobs import Incident, JobState, JobStatus
 
 
 def job_status_of(sent: structs.JobStatus) -> JobStatus:

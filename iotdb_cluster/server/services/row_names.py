@@ -19,7 +19,7 @@ from iotdb_cluster.protocol.wire.idl import Kind
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.server.requests.ingest.layout import Positions, RowLayout, RowNames, stored_device
 from iotdb_cluster.storage.columns.shapes import Shapes
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 DEVICES_MAX_BYTES = 32 << 20
 """About 100,000 devices."""

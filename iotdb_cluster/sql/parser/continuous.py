@@ -14,7 +14,7 @@ from iotdb_cluster.sql.expressions import Time, parts_of
 from iotdb_cluster.sql.parser import select
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.times import add_months, timestamp_of
-from iotdb_cluster.types.datetimes import to_datetime
+from iotdb_cluster.types.dates.datetimes import to_datetime
 
 
 def create(reader: Reader) -> CreateContinuousQuery:

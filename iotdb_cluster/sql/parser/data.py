@@ -11,9 +11,9 @@ from iotdb_cluster.sql.statements import DeleteData, InsertRows
 from iotdb_cluster.sql.time_spans import TIME_SPAN_ONLY, time_span
 from iotdb_cluster.sql.times import is_timestamp
 from iotdb_cluster.sql.tokens import Token
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import node_of
 from iotdb_cluster.types.precision import GREATEST_TIME
-from iotdb_cluster.types.wording import counted
 
 _TIMES = ("TIME", "TIMESTAMP")
 _MOST_DIGITS = 300

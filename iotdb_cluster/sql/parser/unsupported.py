@@ -10,7 +10,7 @@ from dataclasses import replace
 from iotdb_cluster.errors import Unsupported
 from iotdb_cluster.sql.parse_error import ParseError
 from iotdb_cluster.sql.parser.reader import Reader
-from iotdb_cluster.types.remedies import NO_TABLE_MODEL, NO_TEMPLATES, NO_TSFILES
+from iotdb_cluster.types.messages.remedies import NO_TABLE_MODEL, NO_TEMPLATES, NO_TSFILES
 
 NO_FILE_COMMANDS = f"LOAD, UNLOAD, REMOVE and MOVE are not supported. {NO_TSFILES}"
 NO_RELOAD = "LOAD CONFIGURATION is not supported: settings are read when a node starts"

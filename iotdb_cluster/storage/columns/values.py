@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from iotdb_cluster.errors import MalformedInput, NeedsQuotes, ValueRefused, WrongType
 from iotdb_cluster.types.block import Packed
-from iotdb_cluster.types.old_wording import NEEDS_QUOTES
+from iotdb_cluster.types.messages.old_wording import NEEDS_QUOTES
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, WIDTH_BYTES, DataType
 from iotdb_cluster.types.widening import widening_advice, wider_types
 

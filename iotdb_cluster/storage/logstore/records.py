@@ -11,7 +11,7 @@ from operator import attrgetter
 
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.entries import Entry
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.history import History, decode_history, encode_history
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, GroupId, HardState, LeftMark, LogIndex, NodeId
 from iotdb_cluster.types.membership import Membership

@@ -17,7 +17,7 @@ from zlib_ng.zlib_ng import crc32
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.types.formats import release_too_old
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 
 FORMAT_VERSION = 1
 _SEGMENT_MAGIC = b"CLUSTLOG"

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from iotdb_cluster.errors import StartRefused
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 SMALLEST_BYTES = 4096
 

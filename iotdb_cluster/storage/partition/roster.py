@@ -12,7 +12,7 @@ from iotdb_cluster.storage.partition.ring import identifiers_from
 from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 BOOTSTRAP_INDEX: LogIndex = 1
 """Index of a data group's bootstrap membership in its log."""

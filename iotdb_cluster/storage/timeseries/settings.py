@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.sizes import MIB
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,9 +30,9 @@ from iotdb_cluster.storage.timeseries.schema.file import runs_in
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.types.buckets import Buckets
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.paths import is_prefix
-from iotdb_cluster.types.sizes import MIB
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,10 +23,10 @@ from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
 from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
 from iotdb_cluster.storage.timeseries.state import StoreState
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
 from iotdb_cluster.types.generations import Generation
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.lost_files import FileLoss
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.plans import BlockListPlan, BlockPlan, InsertPlan

@@ -10,8 +10,8 @@ from structlog.testing import capture_logs
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, RowsRefused, StatusError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
-from iotdb_cluster.types.gateway_proof import forwarded_for
 from iotdb_cluster.types.plans import SetTtlPlan
+from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 from tests.apps.backup.conftest import Server
 from tests.apps.gateway.rig import gateway
 from tests.nodes.current_client import DOUBLE, IDL, connected, current_session, open_session, packed

@@ -13,8 +13,8 @@ from iotdb_cluster.apps.gateway.names import path_of, sql_path
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.sql.names import quoted
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import stored_path
-from iotdb_cluster.types.sizes import MIB
 from tests.apps.gateway.rig import ROOT, Http, gateway
 from tests.client.rig import client_ports, lost
 from tests.nodes.rig import RunningNode, free_ports

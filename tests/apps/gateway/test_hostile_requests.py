@@ -10,7 +10,7 @@ from iotdb_cluster.apps.gateway.requests import HttpRefused, decompressed
 from iotdb_cluster.apps.gateway.sessions import Account, Sessions
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusError
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.apps.gateway.rig import ROOT, Http
 from tests.nodes.rig import RunningNode, free_ports
 

@@ -15,7 +15,7 @@ from iotdb_cluster.apps.gateway.surveys import Surveyor
 from iotdb_cluster.client.admin.calls import ask_health
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.examples import EXAMPLES
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.report import Report
 from tests.apps.gateway.rig import Http, gateway, metrics
 from tests.nodes.rig import RunningNode, free_ports, new_nodes, wait_for
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from iotdb_cluster.apps.line_protocol import parser
 from iotdb_cluster.apps.line_protocol.parser import Head, head_of, parse
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

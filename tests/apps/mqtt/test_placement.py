@@ -15,7 +15,7 @@ from iotdb_cluster.apps.mqtt.topics import Template
 from iotdb_cluster.client.connections.logins import Logins
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import RequestError, StatusCode, StatusError
-from iotdb_cluster.types.old_wording import BEING_RESTORED
+from iotdb_cluster.types.messages.old_wording import BEING_RESTORED
 from iotdb_cluster.types.paths import MAX_LEVELS, MAX_PATH_CHARACTERS
 from tests.apps.mqtt.plant import NOW_MS, Plant
 

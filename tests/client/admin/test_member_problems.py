@@ -2,8 +2,8 @@
 
 import pytest
 
-from iotdb_cluster.types.report import Report, SnapshotReport
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.report import Report, SnapshotReport
 from tests.client.admin.test_problems import THIRD, assert_only, over_time, problems
 from tests.client.reports import at, blind, group, healthy
 

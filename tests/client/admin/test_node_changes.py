@@ -12,7 +12,7 @@ from iotdb_cluster.client.admin.node_changes import (
 )
 from iotdb_cluster.errors import CommandRefused, DiskNearlyFull, NodeEnded, RemoteError, Unreachable
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.report import GroupReport, MoveReport, Report
+from iotdb_cluster.types.status.report import GroupReport, MoveReport, Report
 from tests.client.changing_cluster import LEAVER, ME, OTHER, Clock, report
 
 SEEDS = [("a", 1), ("b", 1)]

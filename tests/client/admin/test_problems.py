@@ -10,7 +10,7 @@ from iotdb_cluster.client.admin.health.checks import CHECKS, find_problems
 from iotdb_cluster.client.admin.health.problem import Severity
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.report import (
+from iotdb_cluster.types.status.report import (
     CERTIFICATE_DAYS,
     DatabaseReport,
     ForeignCaller,

@@ -6,8 +6,8 @@ import pytest
 
 from iotdb_cluster.client.admin.health import space_checks
 from iotdb_cluster.types.disk import Wait, WaitingSpace, summed_by_wait
-from iotdb_cluster.types.report import Report
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.report import Report
 from tests.client.reports import healthy
 
 

@@ -16,7 +16,7 @@ from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.table import PartitionTable
 from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.types.report import DatabaseReport, Report
+from iotdb_cluster.types.status.report import DatabaseReport, Report
 from tests.client.reports import group, report
 
 

@@ -5,7 +5,7 @@ import pytest
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.connections.tls_flags import with_tls_flags
 from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.types.child_environment import TLS_VARIABLES
+from iotdb_cluster.types.processes.child_environment import TLS_VARIABLES
 
 ADDRESS = ("127.0.0.1", 1)
 

@@ -16,8 +16,8 @@ from iotdb_cluster.client.encoding.local_time import local_time_zone
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.local_times import utc_times, utc_times_in_order
 from iotdb_cluster.sql.times import timestamp_of
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import zone_of
 from tests.nodes.rig import RunningNode
 
 BERLIN = ZoneInfo("Europe/Berlin")

@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.metagroup.snapshot import decode_state, encode_state
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import FORMAT_5, FORMAT_6
-from iotdb_cluster.types.jobs import Incident, JobState, JobStatus, JobTrouble
+from iotdb_cluster.types.status.jobs import Incident, JobState, JobStatus, JobTrouble
 from tests.cluster.metagroup.story import Story
 
 MINUTE = 60_000

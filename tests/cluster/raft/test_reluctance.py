@@ -3,7 +3,7 @@
 from iotdb_cluster.cluster.raft.messages import AppendRequest
 from iotdb_cluster.cluster.raft.succession import META_WAIT_MS
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.links import Reluctance
+from iotdb_cluster.types.status.links import Reluctance
 from tests.cluster.raft.group import Group
 
 

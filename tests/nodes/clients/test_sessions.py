@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from iotdb_cluster.server.requests import clients, logins
-from iotdb_cluster.types.passwords import matches_secret
+from iotdb_cluster.types.helpers.passwords import matches_secret
 from tests.nodes.rig import RPC, code, logged_in, said, stock, wait_for
 
 NO_SUCH_SESSION = 987_654_321

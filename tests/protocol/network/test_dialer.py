@@ -12,8 +12,8 @@ from iotdb_cluster.protocol.network import host_names
 from iotdb_cluster.protocol.network.dialer import dial
 from iotdb_cluster.protocol.network.host_names import host_name
 from iotdb_cluster.protocol.rpc.listener import listen
-from iotdb_cluster.types.child_environment import CONNECT_TO_VARIABLE
 from iotdb_cluster.types.identity import caller_ip
+from iotdb_cluster.types.processes.child_environment import CONNECT_TO_VARIABLE
 from tests.nodes.rig import wait_for
 
 NAME = "db1.plant.test"

@@ -13,7 +13,7 @@ from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.server.services.convert import status
 from iotdb_cluster.system import frame_budget
 from iotdb_cluster.system.admission import Admission
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.nodes.rig import wait_for
 from tests.protocol.rpc.rig import CODEC, ECHO, SERVICE, RawCaller, echo, framed, metadata_call, serving
 

@@ -7,7 +7,7 @@ import pytest
 from iotdb_cluster.server.query.context import QueryContext, QueryEnded, QueryTooLarge, QueryTooLong
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.machine_memory import LargeQueries, Memory
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.nodes.clocks import HandClock
 
 TIMEOUT_MS = 1_000

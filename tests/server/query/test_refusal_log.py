@@ -1,7 +1,7 @@
 """The refused writes that a node remembers."""
 
 from iotdb_cluster.server.query.refusal_log import ENTRIES_MAX_COUNT, ENTRIES_OF_CLIENT_MAX_COUNT, RefusalLog, Writer
-from iotdb_cluster.types.refused_writes import CAUSE_MAX_CHARACTERS, RefusedWrite
+from iotdb_cluster.types.status.refused_writes import CAUSE_MAX_CHARACTERS, RefusedWrite
 
 ANNA = Writer("anna", b"1")
 

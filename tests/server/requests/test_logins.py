@@ -15,8 +15,8 @@ from iotdb_cluster.server.requests.logins import (
     WrongLogin,
 )
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types import passwords
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
+from iotdb_cluster.types.helpers import passwords
 from tests.nodes.clocks import HandClock
 
 

@@ -15,7 +15,7 @@ from iotdb_cluster.storage.partition.placement import Placement
 from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.storage.partition.table import PartitionTable
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 from tests.storage.partition.rosters import node
 
 RESERVE_MB = 8

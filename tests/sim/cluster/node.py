@@ -30,7 +30,7 @@ from iotdb_cluster.storage.logstore.settings import JournalSettings
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.formats import NEWEST_FORMAT
-from iotdb_cluster.types.passwords import OLD_COST, Hasher
+from iotdb_cluster.types.helpers.passwords import OLD_COST, Hasher
 from tests.sim.cluster.calls import Caller, Endpoint
 from tests.sim.cluster.knobs import Knobs
 from tests.sim.cluster.network import Network, Place

@@ -24,8 +24,8 @@ from iotdb_cluster.server.services.v2020.row_batches import node_codec
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.dialect import SQL, SqlDialect
 from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Node
-from iotdb_cluster.types.sizes import MIB
 from tests.sim.cluster.calls import Caller
 from tests.sim.cluster.clients import TYPES, Client, Space, Surroundings
 from tests.sim.cluster.knobs import FIGHT_TIMEOUTS, Knobs, draw_knobs

@@ -20,7 +20,7 @@ from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.identity import EntryId, GroupId, NodeId
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 _NAMED_SERIES = 10
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
-from iotdb_cluster.types.datetimes import exact_time_text
+from iotdb_cluster.types.dates.datetimes import exact_time_text
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.wording import counted
 
 
 class RescueFindings:

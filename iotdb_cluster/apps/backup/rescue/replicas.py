@@ -21,7 +21,7 @@ from iotdb_cluster.storage.timeseries.jobs.check import current_manifest
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.history import CommittedHistory, contradict, history_of_snapshot
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, EntryId, GroupId, LogIndex, NodeId
-from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.status.report import group_name
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -13,7 +13,7 @@ from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.client.admin.status import status_of
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import Report, group_name
+from iotdb_cluster.types.status.report import Report, group_name
 
 LOGIN_TIMEOUT_MS = 5_000
 

@@ -15,7 +15,7 @@ import structlog
 from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.temporary_files import temporary_directory
-from iotdb_cluster.types.child_environment import child_environment
+from iotdb_cluster.types.processes.child_environment import child_environment
 
 log = structlog.get_logger()
 

@@ -18,9 +18,9 @@ from iotdb_cluster.apps.gateway.rest.bodies import json_of
 from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.machine_memory import read_memory
-from iotdb_cluster.types.gateway_proof import forwarded_for
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 
 IMPORTS_AT_ONCE = 3
 """An ordinary one takes about 200 MB of memory. Others wait."""

@@ -15,7 +15,7 @@ from starlette.responses import JSONResponse, Response
 from iotdb_cluster.apps.gateway.requests import Call, HttpRefused
 from iotdb_cluster.errors import Busy
 from iotdb_cluster.system.temporary_files import temporary_root
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 PIECE_BYTES = 4 * MIB
 UPLOADS_MAX_COUNT = 32

@@ -22,7 +22,7 @@ from iotdb_cluster.apps.line_protocol.parser import PRECISIONS
 from iotdb_cluster.apps.line_protocol.writer import LineWriter, Outcome
 from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.errors import RequestError, StatusCode
-from iotdb_cluster.types.refused_writes import is_listed
+from iotdb_cluster.types.status.refused_writes import is_listed
 
 VERSION_HEADERS = {"X-Influxdb-Version": "1.8.10", "X-Influxdb-Build": "OSS"}
 """Clients choose their calls by this version."""

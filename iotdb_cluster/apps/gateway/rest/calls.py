@@ -22,8 +22,8 @@ from iotdb_cluster.client.connections.statuses import is_transient
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session, first_words
 from iotdb_cluster.errors import MalformedInput, OutcomeUnknown, RequestError, RowsRefused, StatusCode
+from iotdb_cluster.types.messages.remedies import NO_TABLE_MODEL
 from iotdb_cluster.types.paths import stored_node
-from iotdb_cluster.types.remedies import NO_TABLE_MODEL
 
 ROW_LIMIT = 10_000
 SUCCESS = {"code": 200, "message": "SUCCESS_STATUS"}

@@ -8,7 +8,7 @@ from http import HTTPStatus
 import numpy as np
 
 from iotdb_cluster.apps.gateway.requests import HttpRefused
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 DEPTH_MAX = 32
 VALUES_MAX_COUNT = 4_000_000

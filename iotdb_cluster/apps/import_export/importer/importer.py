@@ -23,8 +23,8 @@ from iotdb_cluster.apps.import_export.importer.time_formats import find_times, i
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import MalformedInput, PathIllegal, RequestError, ValueRefused
 from iotdb_cluster.system.temporary_files import temporary_directory
+from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import normalised
 
 _REPEATS_LEFT_MAX = 0.05
 """Columns keep rows apart if, with them as the device, at most this share of the overwritten rows remains."""

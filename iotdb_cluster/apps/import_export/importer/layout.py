@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Self
 
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.types import wording
+from iotdb_cluster.types.messages import wording
 from iotdb_cluster.types.schema import DataType, LogicalType
 
 STORED_AS = {**DataType.__members__, **{kind.name: kind.stored_as for kind in LogicalType}}

@@ -24,9 +24,9 @@ from iotdb_cluster.client.encoding.time_texts import format_timestamp
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.mixed_rows import MixedRows
 from iotdb_cluster.errors import PathIllegal, ValueRefused
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.paths import ROOT, check_device, name_of, node_of, stored_path
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import zone_of
 
 _STATEMENT = re.compile(rb"^(?:# CONTEXT-(DATABASE|RETENTION-POLICY):([^\n]*)|CREATE DATABASE [^=\n]*)\n", re.MULTILINE)
 """The lines that InfluxDB's export puts between the points."""

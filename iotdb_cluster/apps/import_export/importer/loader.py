@@ -22,7 +22,7 @@ from iotdb_cluster.client.session import Session
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.errors import CommandRefused, RowsRefused, StatusCode
 from iotdb_cluster.system.new_files import write_file
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 STATE_SUFFIX = ".import-state"
 BAD_HEAD = ("line", "reason")

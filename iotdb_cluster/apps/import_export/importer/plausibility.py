@@ -15,9 +15,9 @@ from iotdb_cluster.apps.import_export.importer.time_columns import TIME_NAMES, Y
 from iotdb_cluster.apps.import_export.importer.time_formats import time_cells, time_reader
 from iotdb_cluster.errors import ValueRefused
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.dates.time_zones import zone_of
+from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import zone_of
-from iotdb_cluster.types.wording import plural
 
 _NUMBER_YEARS, _DATE_YEARS = range(1850, 2100), range(1700, 2200)
 """The plausible years of numbers since 1970, and of written dates."""

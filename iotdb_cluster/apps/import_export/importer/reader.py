@@ -30,9 +30,9 @@ from iotdb_cluster.errors import PathIllegal, ValueRefused
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import DECIMALS, Times
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.time_zones import zone_of
 
 _BETWEEN_NAMES = "\x1f"
 

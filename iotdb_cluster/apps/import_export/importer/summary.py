@@ -20,8 +20,8 @@ from iotdb_cluster.apps.import_export.importer.sources.table import ignore_row
 from iotdb_cluster.apps.import_export.importer.survey import Survey
 from iotdb_cluster.apps.import_export.importer.time_formats import zone_notes
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.paths import path_above
-from iotdb_cluster.types.wording import counted
 
 PREVIEW_ROWS = 5
 _PREVIEW_CHARACTERS = 200

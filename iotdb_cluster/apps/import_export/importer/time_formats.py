@@ -42,8 +42,8 @@ from iotdb_cluster.apps.import_export.importer.time_columns import (
 )
 from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.errors import RequestError, ValueRefused
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.time_zones import normalised, zone_of
 from iotdb_cluster.zone_rules import zone_names
 
 _ELAPSED_UNIT = re.compile(

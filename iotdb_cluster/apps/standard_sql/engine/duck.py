@@ -15,7 +15,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.translation import MACROS
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.system.free_space import NO_SPACE
-from iotdb_cluster.types.posix_zones import duckdb_zone
+from iotdb_cluster.types.dates.posix_zones import duckdb_zone
 
 _MEANINGS = """
     SET GLOBAL integer_division = true;

@@ -4,8 +4,8 @@ from typing import NamedTuple
 
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.tables import ListedDatabase, Tables, tables_of
-from iotdb_cluster.types.bounded_cache import BoundedCache
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.sizes import MIB
 
 _DEVICE_BYTES = 400
 _SERIES_BYTES = 1_000

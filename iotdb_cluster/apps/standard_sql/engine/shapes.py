@@ -13,7 +13,7 @@ import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 SHAPES_MAX_COUNT = 64
 _SHAPE_MAX_SIZE = 20_000

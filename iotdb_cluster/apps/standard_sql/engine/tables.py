@@ -19,7 +19,7 @@ from iotdb_cluster.apps.standard_sql.engine.column_types import (
 )
 from iotdb_cluster.apps.standard_sql.engine.names import Named, Names
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of, nodes_of
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import DataType

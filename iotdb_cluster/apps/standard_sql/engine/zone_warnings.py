@@ -13,8 +13,8 @@ import structlog
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.zones import known_zone
-from iotdb_cluster.types.clock_changes import COMPARED_S
-from iotdb_cluster.types.recorded_zones import changes_of
+from iotdb_cluster.types.dates.clock_changes import COMPARED_S
+from iotdb_cluster.types.dates.recorded_zones import changes_of
 from iotdb_cluster.zone_rules import UPDATE_ADVICE, named_zone, rules_version
 
 log = structlog.get_logger()

@@ -6,9 +6,9 @@ from math import gcd
 
 from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
-from iotdb_cluster.types.clock_changes import change_at
-from iotdb_cluster.types.posix_zones import OFFSET_ZONE, fixed_zone
-from iotdb_cluster.types.recorded_zones import changes_of
+from iotdb_cluster.types.dates.clock_changes import change_at
+from iotdb_cluster.types.dates.posix_zones import OFFSET_ZONE, fixed_zone
+from iotdb_cluster.types.dates.recorded_zones import changes_of
 from iotdb_cluster.zone_rules import named_zone, zone_names
 
 _REGULAR_SINCE_S = int(datetime(2012, 1, 1, tzinfo=UTC).timestamp())

@@ -28,7 +28,7 @@ from iotdb_cluster.protocol.network.dialer import dial
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.sql_process import ARROW_OPTION
+from iotdb_cluster.types.processes.sql_process import ARROW_OPTION
 
 LOGIN_TIMEOUT_S = 60.0
 """The first login waits until the process behind the port has started."""

@@ -16,7 +16,7 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.ballast import Ballast
 from iotdb_cluster.system.fair_semaphore import FairSemaphore, Permit
 from iotdb_cluster.types.disk import low_disk_bytes
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -16,8 +16,8 @@ from iotdb_cluster.client.connections.cluster_secrets import tls_for
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.errors import ClusterError
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.gateway_proof import forwarded_for
-from iotdb_cluster.types.sql_process import ARROW_OPTION
+from iotdb_cluster.types.processes.gateway_proof import forwarded_for
+from iotdb_cluster.types.processes.sql_process import ARROW_OPTION
 
 _DEFAULT_DATABASES = ("postgres", "root")
 """Tools connect to the first if the user names none. With these names, all databases are on the search path."""

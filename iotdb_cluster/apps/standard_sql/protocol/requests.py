@@ -23,7 +23,7 @@ from iotdb_cluster.apps.standard_sql.protocol.tokens import split_statements
 from iotdb_cluster.apps.standard_sql.protocol.transaction import Status
 from iotdb_cluster.apps.standard_sql.protocol.variables import REPORTED
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 log = structlog.get_logger()
 

@@ -32,10 +32,10 @@ from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.certificates import node_certificates
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.gateway_proof import forwarded_address
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import caller_ip
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.sql_process import ARROW_OPTION, SPILL_DIRECTORY, QueryRequest, encode_response
+from iotdb_cluster.types.processes.gateway_proof import forwarded_address
+from iotdb_cluster.types.processes.sql_process import ARROW_OPTION, SPILL_DIRECTORY, QueryRequest, encode_response
 
 log = structlog.get_logger()
 

@@ -6,7 +6,7 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 from iotdb_cluster.client.encoding.time_texts import utc_offsets_s
-from iotdb_cluster.types.posix_zones import fixed_zone
+from iotdb_cluster.types.dates.posix_zones import fixed_zone
 from iotdb_cluster.zone_rules import named_zone
 
 SECOND_US = 1_000_000

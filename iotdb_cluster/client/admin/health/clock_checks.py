@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.datetimes import utc_text
+from iotdb_cluster.types.dates.datetimes import utc_text
 
 
 def jumped(survey: Survey) -> Iterator[Finding]:

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.problem import Finding, about_cluster
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 WAY_OUT = (
     "Start the other nodes. If they are lost for good, stop this one, save its data with "

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.report import DiskReport
+from iotdb_cluster.types.status.report import DiskReport
 
 HANGING_MS = 5_000
 """A node cannot judge its disk while it waits for it. So one sync that has lasted so long is enough for the warning."""

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.damage import set_aside_advice
-from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.status.report import group_name
 
 
 def damaged(survey: Survey) -> Iterator[Finding]:

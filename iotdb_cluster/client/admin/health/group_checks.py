@@ -6,7 +6,7 @@ from iotdb_cluster.client.admin.health.node_checks import regressed_groups
 from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.status.report import group_name
 
 PURGE_STUCK_MS = 60_000
 """A purge is one entry in the log of each group, whatever the size of the database."""

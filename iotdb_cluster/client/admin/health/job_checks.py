@@ -6,9 +6,9 @@ from iotdb_cluster.client.admin.health.pipe_checks import drop_advice
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.sql.names import quoted
-from iotdb_cluster.types.jobs import JobTrouble
 from iotdb_cluster.types.pipes import PIPE_JOB
-from iotdb_cluster.types.report import JobReport
+from iotdb_cluster.types.status.jobs import JobTrouble
+from iotdb_cluster.types.status.report import JobReport
 
 
 def silent(survey: Survey) -> Iterator[Finding]:

@@ -5,9 +5,9 @@ from math import ceil
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import Report, group_name
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.status.report import Report, group_name
 
 WITHOUT_ROOM = "see 'If a change runs out of room' in docs/operate.md"
 

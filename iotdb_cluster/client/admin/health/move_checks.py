@@ -6,7 +6,7 @@ from iotdb_cluster.client.admin.health.learner_checks import WITHOUT_ROOM
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import MoveReport, group_name
+from iotdb_cluster.types.status.report import MoveReport, group_name
 
 STUCK_MS = 60_000
 """A move is stuck if no node has seen progress for this long. Its size and its age do not matter."""

@@ -7,8 +7,8 @@ from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.report import Report, group_name
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.report import Report, group_name
 
 RENEW_DAYS = 30
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from iotdb_cluster.client.admin.health.problem import Finding, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.sql.names import quoted
-from iotdb_cluster.types.report import PipeReport
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.report import PipeReport
 
 LAG_MAX_S = 600
 """A pipe lags if it is behind by so much more than two of its intervals."""

@@ -5,7 +5,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.report import group_name
+from iotdb_cluster.types.status.report import group_name
 
 
 class Severity(StrEnum):

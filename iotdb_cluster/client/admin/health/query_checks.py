@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_query, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 BUSY_MAX_S = 600
 """A query lags if it has had due work for so long without catching up."""

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.problem import Finding, about_node
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.types.report import CrowdedPath, SeriesReport
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.report import CrowdedPath, SeriesReport
 
 _WARNING_SHARE = 0.5
 

@@ -6,8 +6,8 @@ from math import ceil
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.types.disk import Wait, WaitingSpace, low_disk_bytes
-from iotdb_cluster.types.report import Report
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.report import Report
 
 _REMEDY = (
     "Make room: remove other files, or enlarge the disk. Or back up to another disk, and then set a shorter TTL for "

@@ -8,7 +8,7 @@ from functools import cached_property
 from iotdb_cluster.client.connections.failover import Address
 from iotdb_cluster.types.formats import FORMAT_2
 from iotdb_cluster.types.identity import LogIndex, Node, NodeId, Term, address_text
-from iotdb_cluster.types.report import GroupReport, Report
+from iotdb_cluster.types.status.report import GroupReport, Report
 
 ASKED_AT_ONCE = 32
 

@@ -20,7 +20,7 @@ from iotdb_cluster.storage.partition.zones import (
     vital_zones,
 )
 from iotdb_cluster.types.identity import Node, NodeId, address_text
-from iotdb_cluster.types.wording import counted, plural
+from iotdb_cluster.types.messages.wording import counted, plural
 from iotdb_cluster.types.zones import zone_of
 
 OTHER_REPLICAS = (3, 5)

@@ -9,7 +9,7 @@ from statistics import median_low
 from typing import NamedTuple
 
 from iotdb_cluster.cluster.replication.sync_times import Syncs
-from iotdb_cluster.types.links import DiskSpeed
+from iotdb_cluster.types.status.links import DiskSpeed
 
 MINUTE_MS = 60_000
 

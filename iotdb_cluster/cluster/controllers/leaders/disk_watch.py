@@ -8,9 +8,9 @@ from iotdb_cluster.cluster.controllers.leaders.disk_judge import DiskJudge, Verd
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.sync_times import Syncs
 from iotdb_cluster.storage.logstore.trial import trial_sync_ms
-from iotdb_cluster.types.links import DiskSpeed
-from iotdb_cluster.types.report import DiskReport
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.links import DiskSpeed
+from iotdb_cluster.types.status.report import DiskReport
 
 log = structlog.get_logger()
 

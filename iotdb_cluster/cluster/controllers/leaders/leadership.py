@@ -20,7 +20,7 @@ from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, NodeId, Term
-from iotdb_cluster.types.links import Reluctance
+from iotdb_cluster.types.status.links import Reluctance
 
 log = structlog.get_logger()
 

@@ -17,9 +17,9 @@ from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.links import Links, Reluctance
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.status.links import Links, Reluctance
 
 log = structlog.get_logger()
 

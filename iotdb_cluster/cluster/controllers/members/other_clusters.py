@@ -20,7 +20,7 @@ from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.settings import is_callable_address
 from iotdb_cluster.types.identity import Node, address_text
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.report import ForeignCaller
+from iotdb_cluster.types.status.report import ForeignCaller
 
 log = structlog.get_logger()
 

@@ -16,8 +16,8 @@ from iotdb_cluster.errors import DiskNearlyFull
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
-from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

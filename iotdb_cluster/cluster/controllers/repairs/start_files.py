@@ -15,8 +15,8 @@ from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Corruption
 from iotdb_cluster.storage.logstore.identity import IdentityStore
-from iotdb_cluster.types.report import StartFileReport
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.report import StartFileReport
 
 log = structlog.get_logger()
 

@@ -28,11 +28,11 @@ from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER, ExpirePlan
 from iotdb_cluster.types.precision import LEAST_TIME, Precision
-from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.ttl_rules import expired_for
 
 log = structlog.get_logger()

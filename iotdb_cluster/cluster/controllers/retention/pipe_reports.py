@@ -5,7 +5,7 @@ from iotdb_cluster.cluster.controllers.retention.expiry_holds import ExpiryHolds
 from iotdb_cluster.cluster.metagroup.derived.pipe import Pipe
 from iotdb_cluster.cluster.metagroup.derived.pipe_loss_texts import loss_text, reason_of_loss
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.types.report import PipeReport
+from iotdb_cluster.types.status.report import PipeReport
 
 
 def holds_expiry(state: MetaState, pipe: Pipe, time_ns: int) -> bool:

@@ -7,8 +7,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQ
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.sql.names import current_path_text
-from iotdb_cluster.types.datetimes import time_text
-from iotdb_cluster.types.report import QueryReport
+from iotdb_cluster.types.dates.datetimes import time_text
+from iotdb_cluster.types.status.report import QueryReport
 
 _CAUSES = {
     LossCause.EXPIRED_UNREAD: "points of {} expired before they were read",

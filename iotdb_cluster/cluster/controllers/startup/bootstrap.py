@@ -14,7 +14,7 @@ from iotdb_cluster.storage.partition.zones import IDENTIFIERS, seed_ranges
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.report import NO_ANSWER_YET, ForeignCaller
+from iotdb_cluster.types.status.report import NO_ANSWER_YET, ForeignCaller
 from iotdb_cluster.types.zones import zone_of
 
 log = structlog.get_logger()

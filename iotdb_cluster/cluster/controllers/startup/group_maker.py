@@ -26,6 +26,7 @@ from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.store import GroupStore
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.formats import release_too_old
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.history import CommittedHistory, history_up_to
 from iotdb_cluster.types.identity import (
     BEFORE_FIRST,
@@ -40,7 +41,6 @@ from iotdb_cluster.types.identity import (
     Slot,
 )
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.sizes import MIB
 
 BOOTSTRAP_ID = EntryId(0, 1)
 """The entry that bootstraps a data group. Every member derives the same one from the meta log."""

@@ -14,8 +14,8 @@ from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.pending import pause
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.needed_members import group_that_needs
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.needed_members import group_that_needs
+from iotdb_cluster.types.status.report import Report
 
 log = structlog.get_logger()
 

@@ -8,7 +8,7 @@ from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, read_backlo
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, i64, text
 from iotdb_cluster.types.backlog import ALL_TIMES, Backlog, Span
-from iotdb_cluster.types.clock_changes import ClockChange, RecordedRules
+from iotdb_cluster.types.dates.clock_changes import ClockChange, RecordedRules
 from iotdb_cluster.types.patterns import BELOW, overlap
 
 PathTimes = tuple[tuple[str, int], ...]

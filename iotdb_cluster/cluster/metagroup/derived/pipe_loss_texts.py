@@ -3,7 +3,7 @@
 from datetime import UTC
 
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.types.datetimes import exact_time_text
+from iotdb_cluster.types.dates.datetimes import exact_time_text
 from iotdb_cluster.types.precision import Precision
 
 # These texts are values in the result of SHOW PIPE LOSSES. Programs may compare them, so they are never reworded.

@@ -10,8 +10,8 @@ from iotdb_cluster.protocol.network.local_node import redirect_variables
 from iotdb_cluster.server.node.children.supervisor import Launch, Supervisor
 from iotdb_cluster.server.node.configuration.config import client_addresses
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.child_environment import TLS_VARIABLES
 from iotdb_cluster.types.identity import address_text, host_to_reach
+from iotdb_cluster.types.processes.child_environment import TLS_VARIABLES
 
 log = structlog.get_logger()
 

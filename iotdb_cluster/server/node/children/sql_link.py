@@ -7,7 +7,7 @@ import time
 
 import structlog
 
-from iotdb_cluster.types.sql_process import PortQuery, QueryRequest, decode_response
+from iotdb_cluster.types.processes.sql_process import PortQuery, QueryRequest, decode_response
 
 log = structlog.get_logger()
 

@@ -21,7 +21,7 @@ from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
 from iotdb_cluster.server.node.children.supervisor import Launch, Supervisor
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
+from iotdb_cluster.types.processes.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 
 log = structlog.get_logger()
 

@@ -14,9 +14,9 @@ from typing import NamedTuple
 from iotdb_cluster.server.node.children.child_log import collected_stream, copy_log
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.temporary_files import temporary_root
-from iotdb_cluster.types.child_environment import child_environment
-from iotdb_cluster.types.gateway_proof import GATEWAY_KEY_VARIABLE
-from iotdb_cluster.types.report import ProcessReport
+from iotdb_cluster.types.processes.child_environment import child_environment
+from iotdb_cluster.types.processes.gateway_proof import GATEWAY_KEY_VARIABLE
+from iotdb_cluster.types.status.report import ProcessReport
 
 LAST_LINES_S = 0.2
 """How long to wait for the end of a log after its process has exited. A child of that process may keep it open."""

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.time_zones import normalised, zone_of
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 
 _INIT_MARK = "# init found {} on its machine. REST follows this setting once you change it, or delete this line."
 

@@ -29,9 +29,9 @@ from iotdb_cluster.server.node.configuration.variables import (
 from iotdb_cluster.settings import SECRETS, SeedNode, Settings, is_loopback, seed_nodes_text
 from iotdb_cluster.system.journald import print_error
 from iotdb_cluster.system.secret_files import read_secret
+from iotdb_cluster.types.helpers.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
+from iotdb_cluster.types.helpers.placeholders import NOT_REPLACED, has_placeholder
 from iotdb_cluster.types.identity import address_text
-from iotdb_cluster.types.passwords import DEFAULT_COST, ROUNDS_MAX_COUNT, Cost
-from iotdb_cluster.types.placeholders import NOT_REPLACED, has_placeholder
 
 CONFIGURED = Path("conf")
 """The configuration directory of a command that names none."""

@@ -13,7 +13,7 @@ import yaml
 
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.settings import FIELDS, similar_name
-from iotdb_cluster.types.placeholders import placeholder_hint
+from iotdb_cluster.types.helpers.placeholders import placeholder_hint
 
 RENAMED = {"consistency_level": "read_consistency"}
 """Settings of IoTDB 0.10, in lower case, that have another name here."""

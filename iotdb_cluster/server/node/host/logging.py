@@ -16,7 +16,7 @@ from iotdb_cluster.system.free_space import NO_SPACE
 from iotdb_cluster.system.journald import LogHandler
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.system.text_log import text_renderers
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 
 def set_up_logging(settings: Settings, stream: TextIO = sys.stderr) -> None:

@@ -2,9 +2,9 @@
 
 from iotdb_cluster.cluster.metagroup.jobs import Job
 from iotdb_cluster.cluster.metagroup.state import MetaState
-from iotdb_cluster.types.jobs import JobTrouble
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.report import JobReport
+from iotdb_cluster.types.status.jobs import JobTrouble
+from iotdb_cluster.types.status.report import JobReport
 
 
 def job_reports(state: MetaState, time_ns: int) -> tuple[JobReport, ...]:

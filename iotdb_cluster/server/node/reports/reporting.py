@@ -35,11 +35,13 @@ from iotdb_cluster.storage.partition.roster import Roster
 from iotdb_cluster.storage.partition.slots import slot_of
 from iotdb_cluster.system.ballast import BALLAST_FILE
 from iotdb_cluster.types.buckets import BUCKETS
+from iotdb_cluster.types.dates.recorded_zones import digests_in_use
 from iotdb_cluster.types.disk import summed_by_wait
 from iotdb_cluster.types.formats import FORMAT_2, Feature, supports
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId, address_text
-from iotdb_cluster.types.recorded_zones import digests_in_use
-from iotdb_cluster.types.report import (
+from iotdb_cluster.types.messages.wording import counted
+from iotdb_cluster.types.status.report import (
     ClockReport,
     DatabaseReport,
     GroupReport,
@@ -48,8 +50,6 @@ from iotdb_cluster.types.report import (
     Report,
     Sample,
 )
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.wording import counted
 from iotdb_cluster.version import VERSION
 from iotdb_cluster.zone_rules import rules_version
 

@@ -7,9 +7,9 @@ from iotdb_cluster.cluster.metagroup.databases.tag_keys import TagKeys
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import nodes_of
-from iotdb_cluster.types.report import CrowdedPath, Sample, SeriesReport
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.status.report import CrowdedPath, Sample, SeriesReport
 
 _MOST_PATHS = 3
 

@@ -5,7 +5,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.errors import RequestError, WrongGroup
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_readable, slots_here
-from iotdb_cluster.types.old_wording import NOT_HELD
+from iotdb_cluster.types.messages.old_wording import NOT_HELD
 from iotdb_cluster.types.paths import split_series
 from iotdb_cluster.types.schema import DataType, TimeseriesSchema
 from iotdb_cluster.types.widening import check_not_widened, former_types

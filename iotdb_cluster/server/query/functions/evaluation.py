@@ -23,7 +23,7 @@ from iotdb_cluster.sql.expressions import COMPARISONS, NULL, Call, Constant, Exp
 from iotdb_cluster.storage.columns.frames import Column, Mask, Points
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import NATIVE, TIME, object_array
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
 _OPERATORS = {

@@ -18,7 +18,7 @@ from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.runs import PARTIALS, Positions, Runs
 from iotdb_cluster.storage.columns.values import NUMBERS, TIME, Times, Values, blank
 from iotdb_cluster.storage.timeseries.read.pieces import WholePart
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import EXACT_IN_DOUBLE, DataType
 
 

@@ -7,7 +7,7 @@ from iotdb_cluster.server.query.functions.options import ExpressionRefused, chec
 from iotdb_cluster.server.query.functions.scalars import SCALARS
 from iotdb_cluster.server.query.functions.unknown import unknown_function
 from iotdb_cluster.sql.expressions import COMPARISONS, Call, Constant, Expression, Time, text_of
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
 
 SqlType = DataType | LogicalType

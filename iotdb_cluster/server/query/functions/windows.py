@@ -8,7 +8,7 @@ import numpy as np
 from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import TIME, Times
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 BLOCK_WINDOWS = 65_536

@@ -13,7 +13,7 @@ from iotdb_cluster.sql.expressions import Expression, text_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.mixed_numbers import IntegerRounded, in_common_type
 from iotdb_cluster.storage.columns.runs import Positions
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 

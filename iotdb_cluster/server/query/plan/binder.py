@@ -42,8 +42,8 @@ from iotdb_cluster.sql.expressions import (
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, SortBy, TimeGroups
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import lists_in_hash_order
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.mixed_numbers import common_type
 from iotdb_cluster.types.paths import nodes_of, series_path, split_series
 from iotdb_cluster.types.schema import TAG, DataType, LogicalType

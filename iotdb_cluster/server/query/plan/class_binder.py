@@ -17,7 +17,7 @@ from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog
 from iotdb_cluster.sql.expressions import Call, parts_of, paths_in
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query, SortBy, TimeGroups
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, series_path
 
 MANY_MATCHES = 64

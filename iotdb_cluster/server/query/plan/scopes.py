@@ -38,7 +38,7 @@ from iotdb_cluster.sql.expressions import (
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.tree import Query
 from iotdb_cluster.storage.columns.blocks import ColumnKey
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId
 from iotdb_cluster.types.paths import series_path, split_series
 

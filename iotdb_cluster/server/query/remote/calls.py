@@ -14,11 +14,11 @@ from iotdb_cluster.storage.partition.slots import SLOT_COUNT
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, SeriesTable
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import GroupId, Node, NodeId, Slot
 from iotdb_cluster.types.lost_files import DatabaseChanges
-from iotdb_cluster.types.refused_writes import RefusedWrite
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.status.refused_writes import RefusedWrite
 
 Read = tuple[str, int, int]
 """A series, and the first and last time to read, both included."""

@@ -16,10 +16,10 @@ from iotdb_cluster.server.query.scan.routes import Lookup, RouteFinder, Routes, 
 from iotdb_cluster.server.query.scan.slot_checks import check_held, check_known, check_readable, only_owned
 from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog, KnownSeries
 from iotdb_cluster.sql.rules import CURRENT, Rules
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.hash_order import tree_order
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.old_wording import below_series
+from iotdb_cluster.types.messages.old_wording import below_series
 from iotdb_cluster.types.paths import WILDCARD, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema

@@ -15,7 +15,7 @@ from iotdb_cluster.server.query.scan.routes import RouteFinder
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import Values, object_array
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import nodes_of, path_above
 
 _CACHED_ENTRIES = 1 << 20

@@ -19,8 +19,8 @@ from iotdb_cluster.server.query.scan.store_pages import page_of_store
 from iotdb_cluster.storage.columns.device_pages import DevicePage
 from iotdb_cluster.storage.columns.scan_progress import ScanProgress
 from iotdb_cluster.storage.timeseries.read.page_reader import PageLimits, empty_page
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.devices import DeviceScan
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import GroupId, Slot
 from iotdb_cluster.types.paths import is_prefix, split_series
 

@@ -11,7 +11,7 @@ from iotdb_cluster.server.query.selection import KnownSeries
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
 from iotdb_cluster.storage.timeseries.schema.tree import measurement_of, schema_of
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.identity import META_GROUP, GroupId
 from iotdb_cluster.types.paths import series_path, split_series
 from iotdb_cluster.types.schema import Measurement

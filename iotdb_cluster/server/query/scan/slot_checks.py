@@ -16,7 +16,7 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.storage.partition.slots import SLOT_COUNT, slot_of
 from iotdb_cluster.types.buckets import BUCKETS, buckets_of
 from iotdb_cluster.types.identity import GroupId, Slot
-from iotdb_cluster.types.old_wording import MOVE, SLOT
+from iotdb_cluster.types.messages.old_wording import MOVE, SLOT
 from iotdb_cluster.types.paths import is_prefix, nodes_of, split_series
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import TimeseriesSchema

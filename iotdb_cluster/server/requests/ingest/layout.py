@@ -21,7 +21,7 @@ from iotdb_cluster.storage.columns.spans import joined_parts
 from iotdb_cluster.storage.columns.values import PACKED, TIME, Times, Values, native
 from iotdb_cluster.types.block import Block, Packed
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.paths import check_device, stored_nodes, stored_path
 from iotdb_cluster.types.plans import InsertPlan
 from iotdb_cluster.types.schema import WIDTH_BYTES, DataType

@@ -12,7 +12,7 @@ from iotdb_cluster.server.requests.ingest.typed_rows import TypedRow, column_for
 from iotdb_cluster.sql.expressions import Constant
 from iotdb_cluster.sql.statements import InsertRows
 from iotdb_cluster.storage.columns.values import advice_for_text, rounding_error
-from iotdb_cluster.types.datetimes import date_number
+from iotdb_cluster.types.dates.datetimes import date_number
 from iotdb_cluster.types.paths import check_device, series_path, split_series
 from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES

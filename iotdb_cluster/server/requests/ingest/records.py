@@ -23,10 +23,10 @@ from iotdb_cluster.storage.columns.frames import ranges
 from iotdb_cluster.storage.columns.shapes import Shapes
 from iotdb_cluster.storage.columns.values import TIME
 from iotdb_cluster.types.block import Block, BlockColumn
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.schema import ALIGNED, LOGICAL_TYPE, WIDTH_BYTES, DataType, LogicalType
-from iotdb_cluster.types.sizes import MIB
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 TYPES = {int(each): (each, ()) for each in DataType} | {

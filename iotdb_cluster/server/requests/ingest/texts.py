@@ -10,7 +10,7 @@ from iotdb_cluster.server.requests.ingest.layout import Refusals, RowBlocks, Row
 from iotdb_cluster.server.requests.ingest.records import repeated_measurement
 from iotdb_cluster.server.requests.ingest.typed_rows import TypedRow, blocks_of_typed_rows, column_for, packed_cells
 from iotdb_cluster.storage.columns.values import Value, converted, rounding_error
-from iotdb_cluster.types.datetimes import date_number
+from iotdb_cluster.types.dates.datetimes import date_number
 from iotdb_cluster.types.paths import series_path, stored_nodes, stored_path
 from iotdb_cluster.types.schema import DataType, LogicalType
 from iotdb_cluster.types.write_rules import BLOB_TEXT, CURRENT_WRITES

@@ -7,10 +7,10 @@ from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import OutOfTtl, RequestError, RowsNotWritten, StatusCode
 from iotdb_cluster.sql.names import path_text
+from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.ttl_rules import rule_for
-from iotdb_cluster.types.wording import duration_in_words
 
 
 def with_ttl(outcome: Outcome, database: str, state: MetaState) -> Outcome:

@@ -24,10 +24,10 @@ from iotdb_cluster.storage.columns.blocks import ENDS, DeviceRows, block_of
 from iotdb_cluster.storage.columns.frames import Column
 from iotdb_cluster.storage.columns.values import TIME, WIDER, Times
 from iotdb_cluster.types.block import Block
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.messages.wording import plural
 from iotdb_cluster.types.paths import check_series
 from iotdb_cluster.types.schema import DataType, Properties, properties_of
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.wording import plural
 from iotdb_cluster.types.write_rules import CURRENT_WRITES, WriteRules
 
 PAGE_ROWS = 10_000

@@ -29,12 +29,12 @@ from iotdb_cluster.storage.columns.expired_rows import count_expired_points
 from iotdb_cluster.storage.columns.rearrangement import blocks_without_empty_cells
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.jobs import safe_text
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import PipeRefused, PipeSchema, Removal, Sender, check_pipe_name
 from iotdb_cluster.types.plans import ChangePropertiesPlan, CreateSeriesPlan, DeletePlan, start_recording_plan
 from iotdb_cluster.types.schema import ALIAS, DataType, Measurement
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.status.jobs import safe_text
 from iotdb_cluster.types.widening import can_widen
 
 ORIGINS_MAX = 16

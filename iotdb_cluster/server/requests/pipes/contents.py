@@ -17,8 +17,8 @@ from iotdb_cluster.server.requests.pipes.call import PipeCall
 from iotdb_cluster.storage.columns.blocks import ENDS, ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.checksums import digests_of
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listed, Listing
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.devices import DeviceScan, RowChoice
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.pipes import (
     DIGEST_MAX_POINTS,

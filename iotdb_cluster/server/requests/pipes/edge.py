@@ -20,13 +20,13 @@ from iotdb_cluster.server.requests.continuous.guarded_expiry import GuardedExpir
 from iotdb_cluster.server.requests.permissions import READ_TIMESERIES
 from iotdb_cluster.server.requests.pipes.call import USE_PIPE, PipeCall, check_inside, check_namesake, database_in
 from iotdb_cluster.server.requests.regions import RegionPlan
+from iotdb_cluster.types.helpers.sizes import CALL_BYTES
 from iotdb_cluster.types.identity import META_GROUP, GroupId, Slot
-from iotdb_cluster.types.jobs import safe_text
 from iotdb_cluster.types.lost_files import DatabaseChanges, FileLoss
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.pipes import PipeRefused, check_pipe_name
 from iotdb_cluster.types.plans import TakeChangesPlan
-from iotdb_cluster.types.sizes import CALL_BYTES
+from iotdb_cluster.types.status.jobs import safe_text
 
 _SPANS_MAX = 4_096
 _ID_MAX_BYTES = 16

@@ -22,14 +22,14 @@ from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.server.requests.ttl_changes import databases_of_rule
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.sql.statements import ClearPipeLosses, DropPipe
-from iotdb_cluster.types.datetimes import exact_time_text, time_text
+from iotdb_cluster.types.dates.datetimes import exact_time_text, time_text
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.jobs import JobState, JobTrouble
+from iotdb_cluster.types.messages.wording import duration_literal
 from iotdb_cluster.types.paths import ROOT
 from iotdb_cluster.types.pipes import PIPE_JOB
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.time_zones import zone_of
-from iotdb_cluster.types.wording import duration_literal
+from iotdb_cluster.types.status.jobs import JobState, JobTrouble
 
 _NINE = (
     "ID", "CreationTime", "State", "PipeSource", "PipeProcessor", "PipeSink", "ExceptionMessage",

@@ -28,8 +28,8 @@ from iotdb_cluster.sql.names import path_text
 from iotdb_cluster.types import paths
 from iotdb_cluster.types.entries import EntryKind, Payload
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.helpers.passwords import hashed
 from iotdb_cluster.types.identity import META_GROUP
-from iotdb_cluster.types.passwords import hashed
 from iotdb_cluster.types.patterns import Pattern
 from iotdb_cluster.types.schema import DataType
 

@@ -9,12 +9,12 @@ from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.server.requests.ttl_changes import TtlChanges
 from iotdb_cluster.sql.statements import AcceptClock, DeleteData
-from iotdb_cluster.types.datetimes import utc_text
+from iotdb_cluster.types.dates.datetimes import utc_text
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import META_GROUP
+from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.wording import counted
 
 CONFIRMATION_MS = 15 * 60_000
 """The time in ACCEPT CLOCK may differ from the clock by so much. So an old script cannot accept a later jump."""

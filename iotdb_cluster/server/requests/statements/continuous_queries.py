@@ -47,16 +47,16 @@ from iotdb_cluster.sql.continuous import (
 from iotdb_cluster.sql.expressions import paths_in
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.backlog import ALL_TIMES
-from iotdb_cluster.types.clock_changes import COMPARED_S
-from iotdb_cluster.types.datetimes import time_text
+from iotdb_cluster.types.dates.clock_changes import COMPARED_S
+from iotdb_cluster.types.dates.datetimes import time_text
+from iotdb_cluster.types.dates.recorded_zones import newest_rules
+from iotdb_cluster.types.dates.time_zones import has_rules, zone_of
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import META_GROUP
 from iotdb_cluster.types.paths import ROOT, split_series
 from iotdb_cluster.types.patterns import BELOW, overlap
 from iotdb_cluster.types.precision import LEAST_TIME
-from iotdb_cluster.types.recorded_zones import newest_rules
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.time_zones import has_rules, zone_of
 
 USE_CQ = "USE_CQ"
 

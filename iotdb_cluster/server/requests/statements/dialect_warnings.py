@@ -20,10 +20,10 @@ from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.rules import V2020, Rules
 from iotdb_cluster.sql.tree import ExplainQuery, Query
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.paths import WILDCARD, name_of, nodes_of, series_path
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, Pattern, is_wildcard
 from iotdb_cluster.types.schema import ALIAS
-from iotdb_cluster.types.time_zones import zone_of
 
 _HOW_TO_CHOOSE = (
     "To choose, pass --dialect current or --dialect 2020 (in Python: dialect=...), or set the variable IOTDB_DIALECT"

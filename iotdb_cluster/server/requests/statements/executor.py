@@ -40,8 +40,8 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import AccountQuery
 from iotdb_cluster.sql.parser.statements import parse
 from iotdb_cluster.sql.tree import ExplainQuery, Query
+from iotdb_cluster.types.dates.time_zones import zone_of
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.time_zones import zone_of
 
 log = structlog.get_logger()
 

@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext
 from iotdb_cluster.server.query.context import QueryContext
 from iotdb_cluster.system.admission import Admission
 from iotdb_cluster.system.statement_cost import StatementCost
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 
 LIGHT_VALUES_MAX_COUNT = 2_000
 """Statements with more values are heavy from the start, because the parser cannot pause."""

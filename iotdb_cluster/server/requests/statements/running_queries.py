@@ -14,8 +14,8 @@ from iotdb_cluster.server.requests.permissions import MAINTAIN, Permissions
 from iotdb_cluster.server.requests.sessions import Session
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.paths import ROOT
+from iotdb_cluster.types.processes.sql_process import STATEMENT_MAX_CHARACTERS, PortQuery
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.sql_process import STATEMENT_MAX_CHARACTERS, PortQuery
 
 _COLUMNS = (
     ("QueryId", DataType.TEXT),

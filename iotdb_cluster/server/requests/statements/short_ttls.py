@@ -9,8 +9,8 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import ContinuousQ
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.sql.names import current_path_text
 from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.messages.wording import duration_in_words
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.wording import duration_in_words
 
 _WINDOWS_COMPARED = 31
 """Months differ in length, and with a long EVERY some windows wait longer for their run than others."""

@@ -5,11 +5,11 @@ from iotdb_cluster.server.requests.statements.schema_probe import SchemaProbe
 from iotdb_cluster.sql.rules import Rules
 from iotdb_cluster.sql.statements import SetTtl
 from iotdb_cluster.storage.timeseries.schema.listing import Kind, Listing
+from iotdb_cluster.types.messages.wording import duration_in_words, duration_literal
 from iotdb_cluster.types.paths import is_prefix, split_series
 from iotdb_cluster.types.patterns import BELOW
 from iotdb_cluster.types.plans import FOR_EVER
 from iotdb_cluster.types.ttl_rules import rule_for
-from iotdb_cluster.types.wording import duration_in_words, duration_literal
 
 LEAST_LIKELY_TTL_MS = 3_600_000
 """A smaller number without a unit was probably meant as days, hours or seconds."""

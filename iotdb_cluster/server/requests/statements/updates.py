@@ -29,7 +29,7 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.continuous import ContinuousQueryChange
-from iotdb_cluster.types.time_zones import normalised
+from iotdb_cluster.types.dates.time_zones import normalised
 
 _AUDITED = (
     account_sql.AccountChange

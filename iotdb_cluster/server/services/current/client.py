@@ -28,9 +28,10 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.expressions import Call, Constant, Expression, Path, Time
 from iotdb_cluster.sql.times import CalendarDuration
 from iotdb_cluster.sql.tree import Item, Query, TimeGroups
+from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.dialect import ClientProtocol
+from iotdb_cluster.types.messages.remedies import INSTEAD_OF_TABLES, NO_TEMPLATES
 from iotdb_cluster.types.paths import ROOT, series_path, stored_node, stored_path
-from iotdb_cluster.types.remedies import INSTEAD_OF_TABLES, NO_TEMPLATES
 from iotdb_cluster.types.schema import (
     ALIAS,
     ALIGNED,
@@ -43,7 +44,6 @@ from iotdb_cluster.types.schema import (
     LogicalType,
     TimeseriesSchema,
 )
-from iotdb_cluster.types.time_zones import normalised
 from iotdb_cluster.version import CURRENT_INTERFACE_VERSION
 
 PROTOCOL_V3 = 2

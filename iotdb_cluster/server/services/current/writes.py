@@ -20,7 +20,7 @@ from iotdb_cluster.server.services.current.tablets import blocks_of_tablets, che
 from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.system.admission import SMALL_REQUEST_BYTES
 from iotdb_cluster.types.dialect import ClientProtocol
-from iotdb_cluster.types.sizes import MIB
+from iotdb_cluster.types.helpers.sizes import MIB
 
 REDIRECTED_DEVICES_MAX = 16
 """A request with more devices gets no redirects. Java's client would divide each later request among the leaders, which

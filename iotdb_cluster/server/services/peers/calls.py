@@ -33,8 +33,8 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.links import Links
-from iotdb_cluster.types.report import Report
+from iotdb_cluster.types.status.links import Links
+from iotdb_cluster.types.status.report import Report
 
 log = structlog.get_logger()
 

@@ -18,7 +18,7 @@ from iotdb_cluster.errors import (
 )
 from iotdb_cluster.server.query.context import QueryTooLong
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.old_wording import kind_by_wording
+from iotdb_cluster.types.messages.old_wording import kind_by_wording
 
 _CLASSES: Mapping[int | None, type[RequestError]] = {
     each.kind: each

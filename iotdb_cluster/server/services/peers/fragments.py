@@ -47,8 +47,8 @@ from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 from iotdb_cluster.types.lost_files import DatabaseChanges
-from iotdb_cluster.types.refused_writes import RefusedWrite
 from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.status.refused_writes import RefusedWrite
 
 NO_READER = 0
 """The reader in an answer with the last rows."""

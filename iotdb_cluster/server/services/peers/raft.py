@@ -50,9 +50,9 @@ from iotdb_cluster.types import paths
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.identity import BEFORE_FIRST, META_GROUP, Node, NodeId, host_of
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.links import Links
 from iotdb_cluster.types.plans import PlanKind, SetTtlPlan
 from iotdb_cluster.types.schema import TimeseriesSchema
+from iotdb_cluster.types.status.links import Links
 
 log = structlog.get_logger()
 

@@ -46,14 +46,14 @@ from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.columns.tablets import Tablet
 from iotdb_cluster.storage.columns.values import is_large_integer
 from iotdb_cluster.types import paths
+from iotdb_cluster.types.dates.time_zones import normalised
 from iotdb_cluster.types.devices import STRONG_READS
 from iotdb_cluster.types.dialect import NODE_FORMAT, ClientProtocol
 from iotdb_cluster.types.formats import NEWEST_FORMAT
+from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.plans import BlockPlan, PlanKind
 from iotdb_cluster.types.precision import Precision
 from iotdb_cluster.types.schema import Compression, DataType, Encoding, TimeseriesSchema
-from iotdb_cluster.types.time_zones import normalised
-from iotdb_cluster.types.wording import warning_text
 from iotdb_cluster.version import INTERFACE_VERSION
 
 log = structlog.get_logger()

@@ -9,10 +9,10 @@ from iotdb_cluster.server.query.result_bytes import packed_column, packed_rows
 from iotdb_cluster.server.query.rows import Rows
 from iotdb_cluster.server.services.convert import ordinal, status
 from iotdb_cluster.storage.columns.tablets import Tablet, split_columns
+from iotdb_cluster.types.messages.wording import warning_text
 from iotdb_cluster.types.paths import stored_nodes
 from iotdb_cluster.types.plans import TabletPlan
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.wording import warning_text
 
 
 def tablet_plan(tablet: Tablet) -> TabletPlan:

@@ -39,9 +39,9 @@ from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups
 from iotdb_cluster.storage.timeseries.schema.file import runs_of, whole_schema, write_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SeriesRun, measurement_of
 from iotdb_cluster.types.format_1 import old_nodes, old_pattern, respelled
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.paths import WILDCARD, series_path, split_series, stored_node
 from iotdb_cluster.types.schema import DataType
-from iotdb_cluster.types.sizes import MIB
 
 log = structlog.get_logger()
 

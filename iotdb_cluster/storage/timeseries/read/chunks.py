@@ -19,7 +19,7 @@ from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader
-from iotdb_cluster.types.frozen import value
+from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
 SOURCE, CHUNK, DEVICE, BEGIN, END, NUMBER, WHOLE, FIRST, LAST = range(9)

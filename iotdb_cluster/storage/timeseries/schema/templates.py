@@ -6,7 +6,7 @@ from weakref import WeakValueDictionary, ref
 
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape
 from iotdb_cluster.storage.timeseries.schema.sizes import measurement_bytes, template_bytes
-from iotdb_cluster.types.bounded_cache import BoundedCache
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.schema import ALIAS, ALIGNED, DataType, Measurement, Properties
 from iotdb_cluster.types.widening import WIDENED_FROM
 

@@ -14,9 +14,9 @@ from iotdb_cluster.storage.columns.widening import NONE_WIDENED, WideKeys, Widen
 from iotdb_cluster.storage.timeseries.schema.branches import NO_BRANCH, Branch
 from iotdb_cluster.storage.timeseries.schema.sizes import branch_bytes, device_bytes
 from iotdb_cluster.storage.timeseries.schema.templates import NO_MEASUREMENTS, Template, TemplateUsers
-from iotdb_cluster.types.bounded_cache import BoundedCache
 from iotdb_cluster.types.buckets import Buckets, is_in
-from iotdb_cluster.types.old_wording import below_series
+from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
+from iotdb_cluster.types.messages.old_wording import below_series
 from iotdb_cluster.types.paths import (
     ROOT,
     WILDCARD,

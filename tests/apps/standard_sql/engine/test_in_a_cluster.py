@@ -11,7 +11,7 @@ from iotdb_cluster.apps.standard_sql.engine import Engine
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.client.internal_session import InternalSession
 from iotdb_cluster.server.query.scan import devices as device_scans
-from iotdb_cluster.types.child_environment import TLS_VARIABLES
+from iotdb_cluster.types.processes.child_environment import TLS_VARIABLES
 from tests.apps.backup.conftest import Server
 from tests.apps.standard_sql.engine.rig import Database, opened
 from tests.certificates import as_settings, issued

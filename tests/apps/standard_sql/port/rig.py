@@ -16,7 +16,7 @@ from iotdb_cluster.apps.standard_sql.protocol import server as server_module
 from iotdb_cluster.apps.standard_sql.protocol.exits import Exit
 from iotdb_cluster.apps.standard_sql.protocol.server import SqlServer
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.types.sql_process import SPILL_DIRECTORY
+from iotdb_cluster.types.processes.sql_process import SPILL_DIRECTORY
 from tests.nodes.rig import IP, TIMEOUT_S, RunningNode
 
 # An idle server ends, and its node starts another one. Nobody would do that here, so these servers never end.

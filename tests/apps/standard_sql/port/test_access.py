@@ -5,7 +5,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from iotdb_cluster.client.session import Session
-from iotdb_cluster.types.gateway_proof import forwarded_for
+from iotdb_cluster.types.processes.gateway_proof import forwarded_for
 from tests.apps.gateway.rig import gateway
 from tests.apps.standard_sql.port.rig import Wire, sql_port
 from tests.certificates import as_settings, issued

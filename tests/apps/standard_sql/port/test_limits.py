@@ -20,8 +20,8 @@ from iotdb_cluster.apps.standard_sql.protocol.limits import (
 from iotdb_cluster.apps.standard_sql.protocol.server import FAILED_LOGINS_MAX_COUNT
 from iotdb_cluster.settings import Settings
 from iotdb_cluster.system.fair_semaphore import FairSemaphore
-from iotdb_cluster.types.sizes import MIB
-from iotdb_cluster.types.sql_process import SPILL_DIRECTORY
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.processes.sql_process import SPILL_DIRECTORY
 from tests.apps.standard_sql.port.rig import ENDLESS, Wire, sql_port
 from tests.nodes.rig import wait_for
 

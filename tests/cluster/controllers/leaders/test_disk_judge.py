@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.controllers.leaders.disk_judge import (
     DiskJudge,
 )
 from iotdb_cluster.cluster.replication.sync_times import Syncs
-from iotdb_cluster.types.links import DiskSpeed
+from iotdb_cluster.types.status.links import DiskSpeed
 
 FAST, SLOW, IDLE, SILENT = DiskSpeed(2), DiskSpeed(400, stall_ms=400), DiskSpeed(), None
 ROUND_MS = 1_000

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from iotdb_cluster.server.node.children import sql_link
-from iotdb_cluster.types.sql_process import PortQuery, encode_response
+from iotdb_cluster.types.processes.sql_process import PortQuery, encode_response
 
 QUERY = PortQuery("a", 5, "SELECT\n'ü'", "anna", "::1")
 

@@ -9,7 +9,7 @@ from iotdb_cluster.server.node.children import supervisor
 from iotdb_cluster.server.node.children.gateway import GatewaySupervisor
 from iotdb_cluster.server.node.children.supervisor import FAILING_WINDOW_S, ExitHistory, Launch
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.report import ProcessReport
+from iotdb_cluster.types.status.report import ProcessReport
 from tests.nodes.rig import wait_for
 
 

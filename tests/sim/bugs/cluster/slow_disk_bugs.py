@@ -11,7 +11,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.server.query.scan.local_members import LocalMembers
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.links import Reluctance
+from iotdb_cluster.types.status.links import Reluctance
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.node import Stalls
 from tests.sim.cluster.slow_disk_scene import (

@@ -20,7 +20,7 @@ from iotdb_cluster.client.tables.arrow import is_local, times_of
 from iotdb_cluster.client.tables.local_times import RepeatedHours
 from iotdb_cluster.storage.columns.frames import Mask
 from iotdb_cluster.storage.columns.values import Times
-from iotdb_cluster.types.datetimes import from_datetime
+from iotdb_cluster.types.dates.datetimes import from_datetime
 from iotdb_cluster.types.precision import Precision
 
 UNITS = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}

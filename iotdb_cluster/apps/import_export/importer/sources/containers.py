@@ -23,7 +23,7 @@ from iotdb_cluster.apps.import_export.importer.sources.decompression import (
     xz_chunks,
 )
 from iotdb_cluster.errors import MalformedInput, ValueRefused
-from iotdb_cluster.types.remedies import NO_TSFILES
+from iotdb_cluster.types.messages.remedies import NO_TSFILES
 
 TEXT, PARQUET, WORKBOOK = "text", "Parquet", "Excel workbook"
 STANDARD_INPUT = Path("-")

@@ -16,7 +16,7 @@ from iotdb_cluster.apps.import_export.importer.layout import IOTDB, Layout, show
 from iotdb_cluster.apps.import_export.importer.sources.header import Header
 from iotdb_cluster.apps.import_export.importer.sources.stray_quotes import StrayQuotes
 from iotdb_cluster.apps.import_export.importer.sources.table import BadRow, Batch, ignore_row
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 if TYPE_CHECKING:
     from _csv import Reader

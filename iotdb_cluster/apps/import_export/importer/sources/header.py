@@ -10,7 +10,7 @@ from typing import NamedTuple
 from iotdb_cluster.apps.import_export.importer.layout import TOOL, Layout, shown
 from iotdb_cluster.apps.import_export.importer.time_columns import TIME_WORD
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.types.wording import counted
+from iotdb_cluster.types.messages.wording import counted
 
 SEPARATORS = ",;\t|"
 COLUMNS_MAX = 100_000

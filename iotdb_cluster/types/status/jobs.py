@@ -9,7 +9,7 @@ from enum import IntEnum, StrEnum
 from typing import NamedTuple
 
 from iotdb_cluster.errors import ValueRefused
-from iotdb_cluster.types.wording import printable
+from iotdb_cluster.types.messages.wording import printable
 
 NAME_MAX_CHARACTERS = 128
 TEXT_MAX_CHARACTERS = 400

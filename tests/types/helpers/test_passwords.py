@@ -8,7 +8,7 @@ import pytest
 from iotdb_cluster.errors import StartRefused
 from iotdb_cluster.server.node.configuration.config import HASH_ROUNDS_VARIABLE, password_cost
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
-from iotdb_cluster.types.passwords import OLD_COST, Cost, Hasher, hashed, matches_secret, salt_of
+from iotdb_cluster.types.helpers.passwords import OLD_COST, Cost, Hasher, hashed, matches_secret, salt_of
 
 SALT = bytes(range(16))
 

@@ -9,10 +9,10 @@ from iotdb_cluster.errors import WARNING, BlockMustBeSplit, ErrorKind, NoReplica
 from iotdb_cluster.server.query.context import QueryTooLong
 from iotdb_cluster.server.query.scan.slot_checks import check_held
 from iotdb_cluster.server.services.peers.error_kinds import kind_to_send, typed_error
-from iotdb_cluster.types import old_wording
 from iotdb_cluster.types.block import must_be_divided
 from iotdb_cluster.types.formats import FORMAT_4, FORMAT_5
-from iotdb_cluster.types.report import NO_ANSWER_YET
+from iotdb_cluster.types.messages import old_wording
+from iotdb_cluster.types.status.report import NO_ANSWER_YET
 
 MESSAGES_OF_FORMAT_4 = [
     (702, "slot 7 is not read in the data group of header 5", SlotMoving),

@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from iotdb_cluster.types.identity import Node
-from iotdb_cluster.types.needed_members import group_that_needs
-from iotdb_cluster.types.report import GroupReport, Report
+from iotdb_cluster.types.status.needed_members import group_that_needs
+from iotdb_cluster.types.status.report import GroupReport, Report
 
 VOTERS = (1, 2, 3)
 

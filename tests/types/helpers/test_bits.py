@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from iotdb_cluster.types.bits import every_bit
+from iotdb_cluster.types.helpers.bits import every_bit
 
 
 @pytest.mark.parametrize("count", [0, 1, 7, 8, 9, 15, 16, 17, 1_000])

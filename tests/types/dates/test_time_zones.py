@@ -6,7 +6,7 @@ import pytest
 
 from iotdb_cluster.errors import RequestError, StartRefused
 from iotdb_cluster.settings import Settings
-from iotdb_cluster.types.time_zones import normalised, zone_of
+from iotdb_cluster.types.dates.time_zones import normalised, zone_of
 
 SUMMER = datetime(2020, 7, 1, tzinfo=UTC)
 

@@ -7,7 +7,7 @@ have the only copy.
 from collections.abc import Collection, Iterable
 
 from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.report import GroupReport, Report, group_name
+from iotdb_cluster.types.status.report import GroupReport, Report, group_name
 
 
 def group_that_needs(lost: Collection[NodeId], newest: Report, reports: Iterable[Report]) -> str | None:

@@ -5,7 +5,14 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from functools import lru_cache
 from hashlib import blake2b
 
-from iotdb_cluster.types.clock_changes import COMPARED_S, LISTED_S, ClockChange, ClockChanges, RecordedRules, change_at
+from iotdb_cluster.types.dates.clock_changes import (
+    COMPARED_S,
+    LISTED_S,
+    ClockChange,
+    ClockChanges,
+    RecordedRules,
+    change_at,
+)
 from iotdb_cluster.zone_rules import named_zone, rules_version, zones_in_use
 
 _EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001

@@ -1,0 +1,1 @@
+"""The words of errors and warnings that several layers share."""

@@ -1,0 +1,1 @@
+"""What a node and the processes beside it agree on."""
