@@ -186,7 +186,7 @@ def test_a_follower_that_is_put_back_to_a_snapshot_of_its_machine_has_regressed(
     # Before format 5, such a node keeps running, and a later leader sends it the entries again.
     for node in scene.nodes:
         if node.is_alive:
-            node.node._control.reachability.exchange(identifier, Links())
+            node.node._controllers.loop.reachability.exchange(identifier, Links())
     assert [("node_silent", subject(copied))] == operator.look(), "a former leader forgets a node that was heard again"
 
 

@@ -113,6 +113,6 @@ def test_after_a_start_of_all_nodes_none_is_ready_before_it_has_applied_its_log(
     scene.run_ms(5_000)
     for node in scene.nodes:
         scene.member(node, group).resume()
-    scene.until(lambda: any(node.node._readiness.backlog is None for node in scene.nodes))
+    scene.until(lambda: any(node.node._controllers.readiness.backlog is None for node in scene.nodes))
     first = next(node for node in scene.nodes if "caught_up" not in faults(node))
     assert scene.member(first, group).applied.index >= committed

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.cluster.controllers import repair, start_files
+from iotdb_cluster.cluster.controllers.repairs import repair, start_files
 from tests.apps.backup.conftest import Server, command, fill_plant
 from tests.damage.faults import cut, flip, remove
 from tests.nodes.rig import one_node, running, wait_for
