@@ -190,7 +190,7 @@ def queries_of_format_6(session, turn):
 def jobs_of_format_6(session, turn):
     """Jobs that have finished, and whose drop is long ago. So a fixture has no warning, whenever it is opened."""
     # Earlier releases lack this module, and import this file, too.
-    from iotdb_cluster.types.status.jobs import Incident, JobState, JobStatus
+    from iotdb_cluster.client.jobs import Incident, JobState, JobStatus
 
     fault, drop = Incident("größer", turn), Incident("not JSON", TEN_YEARS_MS)
     for name in (f"kept{turn}", "dropped"):
