@@ -10,12 +10,28 @@ STAGE_MARKERS = frozenset({"slow", "process", "long", "search"})
 """The markers that decide which stage runs a test."""
 
 
-def required_markers(config: pytest.Config) -> frozenset[str]:
-    """The stage markers that every test of this run has, as far as a plain `-m "a and b and not c"` tells."""
+def _terms(config: pytest.Config) -> list[str]:
+    """The terms of a plain `-m "a and b and not c"`. Any other expression tells nothing."""
     expression = config.getoption("markexpr")
     if "(" in expression or "or" in expression.split():
-        return frozenset()
-    return STAGE_MARKERS.intersection(term.strip() for term in expression.split(" and "))
+        return []
+    return [term.strip() for term in expression.split(" and ")]
+
+
+def required_markers(config: pytest.Config) -> frozenset[str]:
+    """The stage markers that every test of this run has."""
+    return STAGE_MARKERS.intersection(_terms(config))
+
+
+def excluded_markers(config: pytest.Config) -> frozenset[str]:
+    """The stage markers that no test of this run has."""
+    return frozenset(name for name in STAGE_MARKERS if f"not {name}" in _terms(config))
+
+
+def markers_of_whole(file: Path) -> frozenset[str]:
+    """The stage markers that a file gives to all of its tests."""
+    lines = [line for line in file.read_text().splitlines() if line.startswith("pytestmark = ")]
+    return frozenset(name for name in STAGE_MARKERS if any(f"mark.{name}" in line for line in lines))
 
 
 @cache
@@ -29,13 +45,19 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """To import a test file takes much longer than to read it, and every worker imports all of them."""
-    is_test_file = collection_path.match("test_*.py")
-    return True if is_test_file and not required_markers(config) <= markers_named_in(collection_path) else None
+    """Leave out a file in which this run has no test.
+
+    Its imports may need a library that only another stage installs. They also take time in every worker.
+    """
+    if not collection_path.match("test_*.py"):
+        return None
+    lacks_marker = not required_markers(config) <= markers_named_in(collection_path)
+    is_excluded = not excluded_markers(config).isdisjoint(markers_of_whole(collection_path))
+    return True if lacks_marker or is_excluded else None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Refuse markers that would keep a test out of the stage that it is meant for. `make test` sees every file."""
+    """Refuse markers that would keep a test out of the stage that it is meant for. Some stage sees each file."""
     names = {marker.name for marker in item.iter_markers()}
     if unnamed := (STAGE_MARKERS & names) - markers_named_in(item.path):
         _refuse(

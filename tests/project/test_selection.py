@@ -65,6 +65,17 @@ def test_a_whole_file_may_not_skip_either(run_pytest):
     assert "no_such_library" in output
 
 
+def test_a_file_that_is_left_out_needs_nothing_to_be_collected(run_pytest):
+    needs_library = "import no_such_library\npytestmark = [pytest.mark.process, pytest.mark.long]"
+    short = "@pytest.mark.process\ndef test_short(): ..."
+
+    status, output = run_pytest("-m", "process and not long", test_long=needs_library, test_short=short)
+    assert (0, True) == (status, "1 passed" in output), output
+
+    status, output = run_pytest("-m", "process and long")
+    assert (pytest.ExitCode.INTERRUPTED, True) == (status, "no_such_library" in output), output
+
+
 def test_an_empty_list_of_cases_fails(run_pytest):
     status, output = run_pytest(test_file="@pytest.mark.parametrize('file', [])\ndef test_each(file): ...")
 
