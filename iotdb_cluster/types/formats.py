@@ -20,8 +20,9 @@ FORMAT_5 = 5
 FORMAT_6 = 6
 FORMAT_7 = 7
 FORMAT_8 = 8
+FORMAT_9 = 9
 
-NEWEST_FORMAT = FORMAT_8
+NEWEST_FORMAT = FORMAT_9
 
 FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_3: "0.2.0",
@@ -30,6 +31,7 @@ FIRST_RELEASES: Mapping[int, str] = {
     FORMAT_6: "0.5.0",
     FORMAT_7: "0.6.0",
     FORMAT_8: "0.7.0",
+    FORMAT_9: "0.8.0",
 }
 """The first release that reads each format."""
 
