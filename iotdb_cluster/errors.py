@@ -61,6 +61,7 @@ class ErrorKind(IntEnum):
     BELOW_SERIES = 105
     NEEDS_QUOTES = 106
     TYPE_CHANGED = 107
+    TOO_MANY_SERIES = 108
 
 
 class ClusterError(Exception):
@@ -284,8 +285,10 @@ class TooManySeries(RequestError):
     """New series would exceed `series_memory_limit_mb`.
 
     Its code is none that writers repeat, because they would stop writing the existing series. It is not that of a
-    wrong type either, for which a continuous query would leave a series out.
+    wrong type either, for which a continuous query would leave a series out for good.
     """
+
+    kind = ErrorKind.TOO_MANY_SERIES
 
 
 class Busy(RequestError):

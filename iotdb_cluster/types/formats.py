@@ -126,6 +126,12 @@ class Feature(Enum):
 
     SERIES_ROOM = FORMAT_8, "probes that tell how much memory a node has left for series"
 
+    WAITING_RESULTS = FORMAT_9, "results of continuous queries that wait for room for their series"
+    EXACT_DELETES = FORMAT_9, "deletions that carry the pattern of their statement"
+    INCOMPLETE_RANGES = FORMAT_9, "records of the times at which a database lacks raw points"
+    CONFIRMED_REPLACEMENTS = FORMAT_9, "records of automatic replacements"
+    TAG_KEY_CHANGES = FORMAT_9, "entries that claim or free the tag keys of many paths"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

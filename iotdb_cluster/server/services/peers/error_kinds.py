@@ -14,6 +14,7 @@ from iotdb_cluster.errors import (
     Overloaded,
     RequestError,
     SlotMoving,
+    TooManySeries,
     TypeChanged,
 )
 from iotdb_cluster.server.query.context import QueryTooLong
@@ -22,7 +23,16 @@ from iotdb_cluster.types.messages.old_wording import kind_by_wording
 
 _CLASSES: Mapping[int | None, type[RequestError]] = {
     each.kind: each
-    for each in (NoReplica, SlotMoving, QueryTooLong, BlockMustBeSplit, BelowSeries, NeedsQuotes, TypeChanged)
+    for each in (
+        NoReplica,
+        SlotMoving,
+        QueryTooLong,
+        BlockMustBeSplit,
+        BelowSeries,
+        NeedsQuotes,
+        TypeChanged,
+        TooManySeries,
+    )
 }
 
 
