@@ -61,6 +61,7 @@ class RevokePrivileges(Statement):
     """REVOKE USER or ROLE ... PRIVILEGES ON; names of privileges as written, in capitals.
 
     `only_held` is for groups such as ALL and READ: the grantee need not have each of the privileges.
+    `is_all` is for ALL of the current dialect, which also means the privileges of the 2020 dialect.
     """
 
     grantee: Grantee
@@ -68,6 +69,7 @@ class RevokePrivileges(Statement):
     privileges: tuple[str, ...]
     path: str
     only_held: bool = False
+    is_all: bool = field(default=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

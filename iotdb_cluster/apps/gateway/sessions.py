@@ -78,8 +78,10 @@ class PooledSession(InternalSession):
         return super().query(sql, fetch_size=fetch_size)
 
     def execute(self, sql: str, *, fetch_size: int = FETCH_ROWS) -> Result | None:
-        # SET may change the time zone or the consistency of the session. Other requests must not get it then.
-        self.is_reusable &= first_words(sql)[0] != "SET"
+        # SET may change the time zone or the consistency of the session, and ALTER USER its password. The pool knows
+        # the session by the old password, so other requests must not get it then.
+        words = first_words(sql)
+        self.is_reusable &= words[0] != "SET" and not (words[0] == "ALTER" and words[1] in ("USER", ""))
         self.departure.begin_statement(None)
         return super().execute(sql, fetch_size=fetch_size)
 

@@ -7,6 +7,7 @@ The bootstrap enters its hash as `Accounts.main_secret`; statements change it.
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
+from iotdb_cluster.cluster.metagroup.privileges import ALL_PRIVILEGES, BACKUP, GRANT_OPTIONS, Grant, place_of, rights_of
 from iotdb_cluster.errors import MalformedInput, RequestError
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i32, text
 from iotdb_cluster.types.format_1 import respelled
@@ -16,38 +17,6 @@ from iotdb_cluster.types.paths import is_prefix
 
 NAME_MIN_CHARACTERS = 4
 """The minimum length of names and passwords (docs/internals/wire/client-2020.md)."""
-
-PRIVILEGES = (
-    "SET_STORAGE_GROUP", "READ_TIMESERIES", "INSERT_TIMESERIES", "UPDATE_TIMESERIES", "CREATE_TIMESERIES",
-    "DELETE_TIMESERIES", "CREATE_USER", "DELETE_USER", "MODIFY_PASSWORD", "LIST_USER", "GRANT_USER_PRIVILEGE",
-    "REVOKE_USER_PRIVILEGE", "GRANT_USER_ROLE", "REVOKE_USER_ROLE", "CREATE_ROLE", "DELETE_ROLE", "LIST_ROLE",
-    "GRANT_ROLE_PRIVILEGE", "REVOKE_ROLE_PRIVILEGE", "ALL",
-)  # fmt: skip
-"""The privileges of the 2020 dialect, in the order in which lists show them. ALL includes all but BACKUP."""
-
-_OF_USERS = ("CREATE_USER", "DELETE_USER", "MODIFY_PASSWORD", "LIST_USER")
-_OF_ROLES = ("CREATE_ROLE", "DELETE_ROLE", "LIST_ROLE", "GRANT_USER_ROLE", "REVOKE_USER_ROLE")
-CURRENT_PRIVILEGES: dict[str, tuple[str, ...]] = {
-    "READ_DATA": ("READ_TIMESERIES",), "WRITE_DATA": ("INSERT_TIMESERIES", "UPDATE_TIMESERIES", "READ_TIMESERIES"),
-    "READ_SCHEMA": (), "WRITE_SCHEMA": ("CREATE_TIMESERIES", "DELETE_TIMESERIES"), "MANAGE_USER": _OF_USERS,
-    "MANAGE_ROLE": _OF_ROLES, "USE_TRIGGER": (), "USE_UDF": (), "USE_CQ": (), "USE_PIPE": (), "USE_MODEL": (),
-    "EXTEND_TEMPLATE": (), "MANAGE_DATABASE": ("SET_STORAGE_GROUP",), "MAINTAIN": (),
-}  # fmt: skip
-"""The privileges of current clients, each with the privileges above that it includes.
-
-They are granted on patterns such as `root.a.**`.
-"""
-
-GRANT_OPTIONS = {privilege: f"GRANT_{privilege}" for privilege in CURRENT_PRIVILEGES}
-"""WITH GRANT OPTION: for each privilege of current clients, the privilege to grant it to others and to revoke it."""
-
-BACKUP = "BACKUP"
-"""Allows `backup` and `publish`. A backup holds all points and password hashes, so ALL does not include it."""
-
-ALL_PRIVILEGES = (*PRIVILEGES, *CURRENT_PRIVILEGES, *GRANT_OPTIONS.values(), BACKUP)
-
-Grant = tuple[str, str]
-"""A path and a privilege. The privilege holds at that path and below it."""
 
 
 class AccountRefused(RequestError):
@@ -124,9 +93,9 @@ class Account:
     def without_role(self, role: str) -> "Account":
         return replace(self, roles=tuple(each for each in self.roles if each != role))
 
-    def places(self, privilege: str) -> list[str]:
-        """The paths at and below which the account has a privilege."""
-        return [_below(pattern) for pattern, granted in self.grants if _includes(granted, privilege)]
+    def places(self, right: str) -> list[str]:
+        """The paths at and below which the account has a right."""
+        return [place_of(path) for path, privilege in self.grants if right in rights_of(privilege)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,11 +135,11 @@ class Accounts:
         """The accounts whose grants apply to a user: the user itself, and its roles."""
         return [user, *(role for role in self.roles if role.name in user.roles)]
 
-    def places(self, name: str, privilege: str) -> frozenset[str]:
-        """The paths at and below which a user has a privilege, directly or through a role."""
+    def places(self, name: str, right: str) -> frozenset[str]:
+        """The paths at and below which a user has a right, directly or through a role."""
         user = self.user(name)
         holders = [] if user is None else self.holders(user)
-        return frozenset([place for holder in holders for place in holder.places(privilege)])
+        return frozenset([place for holder in holders for place in holder.places(right)])
 
     def after(self, change: AccountChange) -> "Accounts":
         """The accounts after a change. Raises `AccountRefused` if the change does not fit."""
@@ -263,7 +232,7 @@ def _regranted(account: Account, change: AccountChange) -> Account:
     grants = tuple((path, privilege) for privilege in change.privileges)
     if change.change in (Change.GRANT_TO_USER, Change.GRANT_TO_ROLE):
         return replace(account, grants=tuple(sorted({*account.grants, *grants})))
-    held = {grant for grant in account.grants if covers(path, grant[0])}
+    held = {grant for grant in account.grants if _entry_covers(path, grant[0])}
     missing = sorted(set(change.privileges) - {privilege for _, privilege in held})
     if missing:
         raise AccountRefused(f"{account.name} does not have {missing[0]} on {path}")
@@ -272,20 +241,13 @@ def _regranted(account: Account, change: AccountChange) -> Account:
     return replace(account, grants=tuple(grant for grant in account.grants if grant not in ended))
 
 
-def _includes(granted: str, privilege: str) -> bool:
-    if granted == "ALL":
-        return privilege != BACKUP
-    return granted == privilege or privilege in CURRENT_PRIVILEGES.get(granted, ())
+def _entry_covers(revoked: str, granted: str) -> bool:
+    """True if an entry that revokes on `revoked` ends a grant on `granted`.
 
-
-def _below(pattern: str) -> str:
-    """The path at and below which a grant on `pattern` holds."""
-    return pattern.removesuffix(".**")
-
-
-def covers(revoked: str, granted: str) -> bool:
-    """True if REVOKE ON `revoked` ends a grant on `granted`: `root.a.**` stands for all grants below `root.a`."""
-    return revoked == granted or (revoked.endswith(".**") and is_prefix(_below(revoked), granted))
+    Entries compare spellings, and must keep doing so, because a log may hold those of any release. The statement
+    REVOKE chooses an entry that has the effect which it means.
+    """
+    return revoked == granted or (revoked.endswith(".**") and is_prefix(place_of(revoked), granted))
 
 
 def _encode(account: Account) -> bytes:

@@ -65,6 +65,8 @@ class Clients:
         address = forwarded_address(configuration, self._gateway_key) or host_of(caller.name)
         login = await self._logins.check(address, username or "", password or "")
         session = self.sessions.open(caller, login, rules_at_login(protocol, configuration.get(SQL)), protocol)
+        session.password = password or ""
+        session.has_current_password = lambda: self._logins.is_current(login, session.password)
         session.reports_refusals = REPORTS_REFUSALS in configuration
         wait_ms = configuration.get(WAIT_MAX, "")
         if _MILLISECONDS.fullmatch(wait_ms) and (ticket := self.node.context.admission.ticket):

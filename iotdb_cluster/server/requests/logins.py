@@ -110,6 +110,10 @@ class Logins:
         await self._renew_weak_hash(user, password, self._secret_of(accounts, user))
         return Login(user, self._identity_of(accounts, user), address)
 
+    def is_current(self, login: Login, password: str) -> bool:
+        """True if a user who has logged in still has this password."""
+        return self._is_right(self._cluster.state.accounts, login.user, password, self._address(login.address))
+
     def has_default_password(self, address: str) -> bool:
         """True if `root` can log in with the password `root`. The question is no guess, so it is no failed login."""
         return self._is_right(self._cluster.state.accounts, "root", "root", self._address(address))

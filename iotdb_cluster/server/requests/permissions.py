@@ -4,7 +4,15 @@ from collections.abc import Callable, Iterable, Sequence
 
 import numpy as np
 
-from iotdb_cluster.cluster.metagroup.accounts import BACKUP, CURRENT_PRIVILEGES, GRANT_OPTIONS, Accounts
+from iotdb_cluster.cluster.metagroup.accounts import Accounts
+from iotdb_cluster.cluster.metagroup.privileges import (
+    BACKUP,
+    CURRENT_PRIVILEGES,
+    DELETE_POINTS,
+    GRANT_OPTIONS,
+    READ_SCHEMA,
+    SET_TTL,
+)
 from iotdb_cluster.errors import RequestError, StatusCode
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, RowBlocks
@@ -12,22 +20,20 @@ from iotdb_cluster.server.requests.sessions import NotLoggedIn, Session
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.account_statements import Grantee
-from iotdb_cluster.sql.names import current_path_text
+from iotdb_cluster.sql.names import current_path_text, name_text, path_text
 from iotdb_cluster.storage.columns.block_rows import chosen_rows, filled_cells
 from iotdb_cluster.storage.columns.blocks import ENDS
 from iotdb_cluster.types.block import are_inside
-from iotdb_cluster.types.paths import ROOT, is_prefix, nodes_of, series_path
+from iotdb_cluster.types.paths import ROOT, is_prefix, name_of, node_of, nodes_of, series_path, split_series
+from iotdb_cluster.types.tag_paths import split_keyed_name
 
 SET_STORAGE_GROUP = "SET_STORAGE_GROUP"
 CREATE_TIMESERIES = "CREATE_TIMESERIES"
 DELETE_TIMESERIES = "DELETE_TIMESERIES"
 READ_TIMESERIES = "READ_TIMESERIES"
 INSERT_TIMESERIES = "INSERT_TIMESERIES"
-WRITE_DATA = "WRITE_DATA"
 WRITE_SCHEMA = "WRITE_SCHEMA"
 MAINTAIN = "MAINTAIN"
-SHOW_SCHEMA = ("READ_SCHEMA", INSERT_TIMESERIES, CREATE_TIMESERIES, DELETE_TIMESERIES, SET_STORAGE_GROUP)
-"""Users who may change series also see them: imports and the question before a delete depend on that."""
 
 _NEEDED = {
     account_sql.CreateUser: "CREATE_USER",
@@ -53,6 +59,7 @@ class Permissions:
 
     def __init__(self, node: NodeParts, session: Session) -> None:
         self._node = node
+        self._session = session
         self._login = session.login
         self._user = session.user
         self._has_current_names = session.rules.has_current_privileges
@@ -76,13 +83,26 @@ class Permissions:
 
     def refusal(self, privilege: str, lacking: Sequence[str]) -> NotPermitted:
         """The error for a user who lacks a privilege on some paths."""
+        remedy = self._grant_for_writes(lacking) if privilege == INSERT_TIMESERIES else ""
         if not self._has_current_names:
-            return NotPermitted(f"user {self._user} lacks {privilege} on {lacking[0]}")
+            return NotPermitted(f"user {self._user} lacks {privilege} on {lacking[0]}{remedy}")
         needed = next((name for name, contained in CURRENT_PRIVILEGES.items() if privilege in contained), privilege)
         shown = [current_path_text(path) for path in lacking[:_MOST_SHOWN]]
         if len(lacking) > _MOST_SHOWN:
             shown.append("...")
-        return NotPermitted(f"{_REFUSED} {needed} on [{', '.join(shown)}]")
+        return NotPermitted(f"{_REFUSED} {needed} on [{', '.join(shown)}]{remedy}")
+
+    def _grant_for_writes(self, lacking: Sequence[str]) -> str:
+        """The end of a refusal: the grant that allows a write. WRITE_DATA would also let a collector delete."""
+        path = lacking[0] if len(lacking) == 1 else split_series(lacking[0])[0]
+        nodes = nodes_of(lacking[0])
+        reason = ""
+        # Line protocol writes `root.db.MEASUREMENT,KEY` if lines with other tag keys own `root.db.MEASUREMENT`.
+        if len(nodes) > 3 and split_keyed_name(name_of(nodes[2]), 1) is not None:
+            path = ".".join(nodes[:3])
+            reason = "Lines with these tag keys have a path of their own. "
+        grant = f"GRANT USER {name_text(node_of(self._user))} PRIVILEGES {INSERT_TIMESERIES} ON {path_text(path)}"
+        return f". {reason}To allow only writing, run {grant}"
 
     def _checked_accounts(self) -> Accounts:
         """Raises `NotLoggedIn` if the user was dropped while the call was waiting."""
@@ -100,7 +120,7 @@ class Permissions:
         places = self.places(privilege)
         return lambda path: any(is_prefix(place, path) for place in places)
 
-    def visible(self, privileges: Sequence[str] = SHOW_SCHEMA) -> Callable[[str], bool] | None:
+    def visible(self, privileges: Sequence[str] = (READ_SCHEMA,)) -> Callable[[str], bool] | None:
         """Return a function that tells whether the user sees a path: one with a grant, or above one. None: all."""
         if self.is_unlimited or not self._node.context.settings.require_read_schema:
             return None
@@ -134,21 +154,32 @@ class Permissions:
                 f"As {main}, run GRANT {BACKUP} ON root.** TO USER {self._user}"
             )
 
+    def require_current_password(self) -> None:
+        """Raise `NotPermitted` if the user's password has changed since the login.
+
+        A new password is how an administrator shuts out whoever has the old one. So such a session must not set the
+        password again, or make itself another account.
+        """
+        if not self._session.has_current_password():
+            raise NotPermitted(
+                f"the password of {self._user} has changed since this session began: log in again to change accounts"
+            )
+
     def check(self, statement: sql.Statement) -> None:
         """Raise `NotPermitted` if the user may not run this statement."""
         match statement:
             case sql.InsertRows(device, names):
                 self.check_row(device, names)
             case sql.DeleteData(patterns):
-                may_write = self.on_paths(WRITE_DATA)
-                self.require(DELETE_TIMESERIES, [each for each in patterns if not may_write(each)])
+                may_delete = self.on_paths(DELETE_POINTS)
+                self.require(DELETE_TIMESERIES, [each for each in patterns if not may_delete(each)])
             case sql.DeleteTimeseries(patterns):
                 self.require(DELETE_TIMESERIES, patterns)
             case sql.CreateDatabase(path) | sql.AlterDatabase(path):
                 self.require(SET_STORAGE_GROUP, [path])
             case sql.SetTtl(path) | sql.UnsetTtl(path):
-                if not self.on_paths(SET_STORAGE_GROUP)(path) and not self.on_paths(WRITE_SCHEMA)(path):
-                    self.require(WRITE_SCHEMA if self._has_current_names else SET_STORAGE_GROUP, [path])
+                if not self.has(SET_TTL, path):
+                    raise self.refusal(WRITE_SCHEMA if self._has_current_names else SET_STORAGE_GROUP, [path])
             case sql.DropDatabases(databases):
                 self.require(SET_STORAGE_GROUP, databases)
             case sql.AlterTimeseries(path) | sql.SetDataType(path):
@@ -158,7 +189,7 @@ class Permissions:
                 # The labels of the source become visible at the target.
                 is_visible = self.visible()
                 if is_visible is not None and not is_visible(source):
-                    raise self.refusal("READ_SCHEMA", [source])
+                    raise self.refusal(READ_SCHEMA, [source])
             case sql.CreateTimeseries(schema):
                 self.require(CREATE_TIMESERIES, [schema.path])
             case sql.Flush() | sql.Maintenance() | sql.AcceptClock():
@@ -168,6 +199,7 @@ class Permissions:
 
     def _check_account(self, statement: account_sql.AccountChange) -> None:
         self._checked_accounts()
+        self.require_current_password()
         if isinstance(statement, account_sql.AlterUser):
             if statement.user == self._user:
                 return

@@ -71,6 +71,11 @@ class Session:
     """The read consistency; None for the setting `read_consistency`."""
     is_abandoned: Callable[[], bool] = lambda: False
     """True if the client has closed the connection with which the session ends."""
+    password: str = field(default="", repr=False)
+    """That of the login, or the one that this session has set since. Hashes cannot tell whether it still holds,
+    because a login may renew the hash of an unchanged password."""
+    has_current_password: Callable[[], bool] = lambda: True
+    """False if `password` is no longer that of the user."""
     checked_series: BoundedCache[str, bool] = field(default_factory=lambda: BoundedCache(CHECKED_SERIES_MAX_COUNT))
     """The series that an INSERT has looked up for a warning about their type."""
 

@@ -150,10 +150,13 @@ class BackupService:
         )
         action, path = type(step).__name__, getattr(step, "path", "")
         with audited(action, path, session.user, session.login.address, _names_in(step)):
-            await self._enter(step, limit, self._admitted(session, restores=not isinstance(step, BackupMade)))
+            deadline = self._admitted(session, restores=not isinstance(step, BackupMade))
+            await self._node.cluster.catch_up(deadline)
+            if isinstance(step, AccountsRestored):
+                Permissions(self._node, session).require_current_password()
+            await self._enter(step, limit, deadline)
 
     async def _enter(self, step: BackupStep | RulesAdded, limit: int | None, deadline: Deadline) -> None:
-        await self._node.cluster.catch_up(deadline)
         state = self._node.cluster.ready_state()
         if not supports(state.format, Feature.BACKUP_ENTRIES):
             if isinstance(step, BackupMade):

@@ -3,7 +3,7 @@
 from iotdb_cluster.sql import account_statements as sql
 from iotdb_cluster.sql.parser.reader import Reader, raise_semantic_error
 from iotdb_cluster.sql.statements import NoEffect, Statement, StatementSequence
-from iotdb_cluster.types.paths import nodes_of
+from iotdb_cluster.types.paths import is_prefix, nodes_of
 
 _ALL_PATHS = "root.**"
 _OF_SERIES = ("READ_DATA", "WRITE_DATA", "READ_SCHEMA", "WRITE_SCHEMA")
@@ -47,7 +47,11 @@ def grant_or_revoke(reader: Reader) -> Statement:
         reader.expect("PRIVILEGES")
         names = reader.list_of(_any_privilege)
         reader.expect("ON")
-        return (sql.GrantPrivileges if is_grant else sql.RevokePrivileges)(*grantee, names, reader.pattern())
+        pattern = reader.pattern()
+        if not is_grant:
+            return sql.RevokePrivileges(*grantee, names, pattern)
+        _check_covers_something(pattern)
+        return sql.GrantPrivileges(*grantee, names, pattern)
     if not reader.is_strict and reader.peek(1).key in ("ON", ","):
         return _privileges(reader, preposition, is_grant=is_grant)
     reader.accept_new("ROLE")
@@ -73,15 +77,34 @@ def _privileges(reader: Reader, preposition: str, *, is_grant: bool) -> Statemen
     patterns = reader.patterns()
     reader.expect(preposition)
     grantee = _grantee(reader)
-    granted = [(*grantee, _privileges_on(pattern, names), pattern) for pattern in patterns]
+    privileges = {pattern: _privileges_on(pattern, names) for pattern in patterns}
     if is_grant:
         for pattern in patterns:
-            if any("*" in node and node[0] != "`" for node in nodes_of(pattern.removesuffix(".**"))):
-                raise_semantic_error(f"a grant on {pattern} would cover nothing: name a path, which may end with .**")
+            _check_covers_something(pattern)
         with_option = reader.accept("WITH", "GRANT", "OPTION")
-        return StatementSequence(tuple([sql.GrantPrivileges(*each, with_option) for each in granted]))
+        grants = [sql.GrantPrivileges(*grantee, privileges[pattern], pattern, with_option) for pattern in patterns]
+        return StatementSequence(tuple(grants))
     is_group = not {"ALL", *_GROUPS}.isdisjoint(names)
-    return StatementSequence(tuple([sql.RevokePrivileges(*each, only_held=is_group) for each in granted]))
+    revokes = [
+        sql.RevokePrivileges(*grantee, privileges[pattern], pattern, only_held=is_group, is_all="ALL" in names)
+        for pattern in _outermost(patterns)
+    ]
+    return StatementSequence(tuple(revokes))
+
+
+def _check_covers_something(pattern: str) -> None:
+    if any("*" in node and node[0] != "`" for node in nodes_of(pattern.removesuffix(".**"))):
+        raise_semantic_error(f"a grant on {pattern} would cover nothing: name a path, which may end with .**")
+
+
+def _outermost(patterns: tuple[str, ...]) -> list[str]:
+    """The patterns that lie below no other one. A REVOKE on such a pattern leaves nothing to revoke below it."""
+    by_place = {pattern.removesuffix(".**"): pattern for pattern in patterns}
+    return [
+        pattern
+        for place, pattern in by_place.items()
+        if not any(other != place and is_prefix(other, place) for other in by_place)
+    ]
 
 
 def _privileges_on(pattern: str, names: tuple[str, ...]) -> tuple[str, ...]:

@@ -56,7 +56,6 @@ def test_who_may_write_may_read(new_user: NewUser) -> None:
 @pytest.mark.parametrize(
     ("statement", "privilege"),
     [
-        ("INSERT INTO root.mill.a(time, s, t) VALUES (1, 1, 1)", "WRITE_DATA on [root.mill.a.t]"),
         ("CREATE TIMESERIES root.mill.`a b`.t INT32", "WRITE_SCHEMA on [root.mill.`a b`.t]"),
         ("CREATE DATABASE root.other", "MANAGE_DATABASE on [root.other]"),
         ("CREATE USER more 'password'", "MANAGE_USER on [root]"),
@@ -65,6 +64,14 @@ def test_who_may_write_may_read(new_user: NewUser) -> None:
 )
 def test_a_refusal_names_the_missing_privilege(new_user: NewUser, statement: str, privilege: str) -> None:
     assert [f"{LACKING} {privilege}"] == answer_of(new_user("WRITE_DATA ON root.mill.a.s"), statement)
+
+
+def test_a_refused_write_also_names_the_grant_for_a_collector(new_user: NewUser) -> None:
+    (answer,) = answer_of(
+        new_user("WRITE_DATA ON root.mill.a.s"), "INSERT INTO root.mill.a(time, s, t) VALUES (1, 1, 1)"
+    )
+    assert answer.startswith(f"{LACKING} WRITE_DATA on [root.mill.a.t]. To allow only writing, run GRANT USER ")
+    assert answer.endswith(" PRIVILEGES INSERT_TIMESERIES ON root.mill.a.t")
 
 
 def test_an_encoded_tablet_is_decoded_only_for_a_user_who_may_write_some_of_it(new_user: NewUser) -> None:
@@ -79,7 +86,7 @@ def test_a_refusal_shows_a_few_paths_only(new_user: NewUser) -> None:
     names = ", ".join([f"s{number}" for number in range(1000)])
     (answer,) = answer_of(new_user(), f"INSERT INTO root.mill.a(time, {names}) VALUES (1{', 1' * 1000})")
     assert answer.startswith(f"{LACKING} WRITE_DATA on [root.mill.a.s0, ")
-    assert answer.endswith(", root.mill.a.s19, ...]")
+    assert ", root.mill.a.s19, ...]. " in answer
 
 
 @pytest.mark.parametrize("granted", [("READ_DATA ON root.**",), ("MANAGE_USER, MANAGE_ROLE ON root.**",)])

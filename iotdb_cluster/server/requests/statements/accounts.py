@@ -5,23 +5,29 @@ from dataclasses import replace
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.metagroup.accounts import (
-    ALL_PRIVILEGES,
-    BACKUP,
-    CURRENT_PRIVILEGES,
-    GRANT_OPTIONS,
     NAME_MIN_CHARACTERS,
-    PRIVILEGES,
     Account,
     AccountChange,
     AccountRefused,
     Accounts,
     Change,
-    covers,
 )
 from iotdb_cluster.cluster.metagroup.member import plan_of
+from iotdb_cluster.cluster.metagroup.privileges import (
+    ALL_PRIVILEGES,
+    BACKUP,
+    CHECKED_AT_ROOT,
+    CURRENT_PRIVILEGES,
+    GRANT_OPTIONS,
+    PRIVILEGES,
+    own_rights,
+    place_of,
+)
 from iotdb_cluster.errors import RequestError, StatusCode, Unsupported
 from iotdb_cluster.server.query.answer import Answer, table_answer
 from iotdb_cluster.server.query.node_parts import NodeParts
+from iotdb_cluster.server.requests.statements.revocation import Revocation
+from iotdb_cluster.server.requests.statements.update_context import UpdateContext
 from iotdb_cluster.sql import account_statements as account_sql
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.sql.names import path_text
@@ -45,11 +51,24 @@ class AccountStatements:
     def __init__(self, node: NodeParts) -> None:
         self._node = node
 
-    async def carry_out(self, statement: sql.Statement, deadline: Deadline) -> None:
+    async def carry_out(self, statement: sql.Statement, update: UpdateContext) -> None:
         """Make a change, after the caller has caught up. Returns when this node has applied it, or raises why not."""
-        if isinstance(statement, account_sql.RevokePrivileges) and statement.only_held:
-            statement = self._narrowed(statement)
-        change = self._change(statement)
+        if isinstance(statement, account_sql.RevokePrivileges):
+            revocation = self._revocation(statement, update)
+            await self._enter(revocation.change(), update.deadline)
+            update.warn(revocation.warning(self._node.cluster.state.accounts))
+            return
+        await self._enter(self._change(statement), update.deadline)
+        if isinstance(statement, account_sql.GrantPrivileges):
+            update.warn(_warning_of_idle_grant(statement))
+        if isinstance(statement, account_sql.AlterUser) and statement.user == update.session.user:
+            update.session.password = statement.password
+
+    async def reset_password(self, user: str, password: str, deadline: Deadline) -> None:
+        """Set a password for a caller who has the cluster secret instead of a session."""
+        await self._enter(self._change(account_sql.AlterUser(user, password)), deadline)
+
+    async def _enter(self, change: AccountChange, deadline: Deadline) -> None:
         plan = plan_of(Payload(EntryKind.ACCOUNT, change.encode()))
         await self._node.group_client.one(META_GROUP, plan, deadline)
         await self._node.cluster.catch_up(deadline)
@@ -102,18 +121,19 @@ class AccountStatements:
         (column,) = found.columns
         return replace(found, columns=(replace(column, label=column.label.capitalize()),))
 
-    def _narrowed(self, statement: account_sql.RevokePrivileges) -> account_sql.RevokePrivileges:
-        """The statement without the privileges that the grantee lacks, unless it lacks all."""
+    def _revocation(self, statement: account_sql.RevokePrivileges, update: UpdateContext) -> Revocation:
         accounts = self._node.cluster.ready_state().accounts
-        is_user = statement.grantee is account_sql.Grantee.USER
-        holder = self._user(accounts, statement.name) if is_user else _role(accounts, statement.name)
-        held = {privilege for path, privilege in holder.grants if covers(statement.path, path)}
-        revoked = statement.privileges
-        if set(revoked) >= CURRENT_PRIVILEGES.keys():
-            # GRANT ALL does not grant BACKUP, but REVOKE ALL must leave nothing.
-            revoked = (*revoked, BACKUP)
-        narrowed = tuple(privilege for privilege in revoked if privilege in held)
-        return replace(statement, privileges=narrowed or statement.privileges)
+        is_user = self._check_grantee(statement.grantee, statement.name, statement.path)
+        grantee = (accounts.user if is_user else accounts.role)(statement.name)
+        if grantee is None:
+            raise AccountRefused(f"{statement.grantee} {statement.name} does not exist")
+        return Revocation(
+            statement,
+            grantee,
+            accounts,
+            may_revoke_any=update.permissions.has(f"REVOKE_{statement.grantee.name}_PRIVILEGE", statement.path),
+            hides_names=self._node.context.settings.require_read_schema,
+        )
 
     def _change(self, statement: sql.Statement) -> AccountChange:
         match statement:
@@ -142,10 +162,6 @@ class AccountStatements:
                     privileges = (*privileges, *[GRANT_OPTIONS[privilege] for privilege in privileges])
                 is_user = self._check_grantee(grantee, name, path)
                 change = Change.GRANT_TO_USER if is_user else Change.GRANT_TO_ROLE
-                return AccountChange(change, name, path, privileges=privileges)
-            case account_sql.RevokePrivileges(grantee, name, privileges, path):
-                is_user = self._check_grantee(grantee, name, path)
-                change = Change.REVOKE_FROM_USER if is_user else Change.REVOKE_FROM_ROLE
                 return AccountChange(change, name, path, privileges=privileges)
             case account_sql.GrantRole(role, user):
                 self._check_limited(user)
@@ -198,6 +214,14 @@ def check_privileges(names: Sequence[str]) -> None:
             raise RequestError(f"no such privilege: {name[:60]}", code=StatusCode.SQL_PARSE_ERROR)
 
 
+def _warning_of_idle_grant(statement: account_sql.GrantPrivileges) -> str:
+    """The form of the 2020 dialect accepts any privilege on any path."""
+    idle = [each for each in statement.privileges if own_rights(each) <= CHECKED_AT_ROOT]
+    if not idle or place_of(statement.path) == paths.ROOT:
+        return ""
+    return f"{', '.join(idle)} has no effect on {path_text(statement.path)}: grant it on {paths.ROOT}"
+
+
 def _role(accounts: Accounts, name: str) -> Account:
     role = accounts.role(name)
     if role is None:
@@ -209,7 +233,7 @@ def _granted(account: Account, path: str | None) -> list[str]:
     """A line `path : P1 P2` for each path with grants. With `path`, only those that apply there."""
     found: dict[str, list[str]] = {}
     for above, privilege in account.grants:
-        if path is None or paths.is_prefix(above, path):
+        if path is None or paths.is_prefix(place_of(above), path):
             found.setdefault(above, []).append(privilege)
     for privileges in found.values():
         privileges.sort(key=ALL_PRIVILEGES.index)

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import structlog
 
+from iotdb_cluster.cluster.metagroup.privileges import READ_SCHEMA
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
 from iotdb_cluster.server.query.answer import Answer, table_answer
@@ -24,7 +25,7 @@ from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.into.changes import IntoChanges
 from iotdb_cluster.server.requests.into.select_into import SelectInto
 from iotdb_cluster.server.requests.jobs import show_jobs
-from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, SHOW_SCHEMA, Permissions
+from iotdb_cluster.server.requests.permissions import READ_TIMESERIES, Permissions
 from iotdb_cluster.server.requests.pipes.statements import show_pipe_losses, show_pipes
 from iotdb_cluster.server.requests.refusals import record_refusals, show_refused_writes
 from iotdb_cluster.server.requests.sessions import Session, Sessions
@@ -241,7 +242,7 @@ class Statements:
         query = statement.query if isinstance(statement, ExplainQuery) else statement
         hides = rules.hides_unreadable and not permissions.is_unlimited
         # A refusal names a series, so series that the user may not see are left out in every dialect.
-        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible((READ_TIMESERIES, *SHOW_SCHEMA))
+        found = permissions.on_paths(READ_TIMESERIES) if hides else permissions.visible((READ_TIMESERIES, READ_SCHEMA))
         bound = await planner.bound(
             query,
             found,

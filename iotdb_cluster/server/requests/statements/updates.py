@@ -155,7 +155,7 @@ class UpdateExecutor:
                     update.warn(warning)
             case account_sql.DropUser(user):
                 warning = warning_of_dropped_user(self._node.cluster.ready_state(), user)
-                await AccountStatements(self._node).carry_out(statement, update.deadline)
+                await AccountStatements(self._node).carry_out(statement, update)
                 update.warn(warning)
             case sql.DropJob():
                 await drop_job(self._node, self._session, statement, update.deadline)
@@ -174,4 +174,4 @@ class UpdateExecutor:
             case sql.NotSupported(message):
                 raise Unsupported(message)
             case _:
-                await AccountStatements(self._node).carry_out(statement, update.deadline)
+                await AccountStatements(self._node).carry_out(statement, update)

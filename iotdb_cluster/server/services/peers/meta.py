@@ -8,7 +8,6 @@ from iotdb_cluster.server.requests.audit import audited
 from iotdb_cluster.server.requests.node_changes import NodeChanges
 from iotdb_cluster.server.requests.statements.accounts import AccountStatements
 from iotdb_cluster.server.services.peers.raft import Caller, ClusterPorts, RaftService
-from iotdb_cluster.sql.account_statements import AlterUser
 from iotdb_cluster.types.identity import NodeId, host_of
 
 
@@ -56,7 +55,7 @@ class MetaService(RaftService):
             node.cluster.ready_state()
             await node.cluster.catch_up(deadline)
             await node.cluster.wait_until_set_up(node.context.clock, deadline)
-            await AccountStatements(node).carry_out(AlterUser(user, password), deadline)
+            await AccountStatements(node).reset_password(user, password, deadline)
         return user
 
     def query_node_status(self, caller: Caller) -> structs.TNodeStatus:

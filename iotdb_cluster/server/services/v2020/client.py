@@ -35,6 +35,7 @@ from iotdb_cluster.server.requests.permissions import (
 )
 from iotdb_cluster.server.requests.sessions import Caller, Session
 from iotdb_cluster.server.requests.statements.running_queries import sees_all_queries
+from iotdb_cluster.server.requests.tag_keys import visible_tag_keys
 from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.server.services.client_calls import ClientCalls, stored
 from iotdb_cluster.server.services.convert import ordinal, refused_rows, status, status_of
@@ -163,8 +164,7 @@ class ClientService(ClientCalls[structs.TSStatus]):
         await self._writes.databases.claim_tag_keys(
             [self._claim(path, keys, session)] if keys else [], self._deadline()
         )
-        sees, known = Permissions(self._node, session).visible(), self._node.cluster.ready_state().tag_keys
-        found = [each for each in known.below(path) if sees is None or sees(each[0])]
+        found = await visible_tag_keys(self._node, session, path)
         return structs.TagKeysAnswer(status=self._done, found=_path_keys(found))
 
     async def claim_tag_keys(
