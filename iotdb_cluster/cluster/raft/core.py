@@ -8,6 +8,7 @@ from iotdb_cluster.cluster.raft.effects import Effect, Refusal, Refused, Reply, 
 from iotdb_cluster.cluster.raft.election import Ballot, LeaderWatch, judge, refusal_before_term
 from iotdb_cluster.cluster.raft.events import (
     Answered,
+    BytesMoved,
     CallFailed,
     ChangeMembership,
     CommitReported,
@@ -157,6 +158,9 @@ class Raft(RaftView):
             case CallFailed(peer, message):
                 if leadership is not None and message.term == self.term and not isinstance(message, VoteRequest):
                     leadership.call_failed(peer, message)
+            case BytesMoved(peer, term, moved_bytes):
+                if leadership is not None and term == self.term:
+                    leadership.bytes_moved(peer, moved_bytes)
             case ChangeMembership():
                 self._lead().change_membership(event)
             case TransferLeadership(to):

@@ -4,7 +4,7 @@ from iotdb_cluster.cluster.raft.messages import Answer, Message
 from iotdb_cluster.types.entries import Payload
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.history import CommittedHistory
-from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId
+from iotdb_cluster.types.identity import EntryId, LogIndex, NodeId, Term
 from iotdb_cluster.types.membership import Membership
 
 Token = object
@@ -39,6 +39,15 @@ class CallFailed:
 
     peer: NodeId
     message: Message
+
+
+@value
+class BytesMoved:
+    """A call of the leader of `term` to `peer`, with entries or a snapshot, has moved so many bytes so far."""
+
+    peer: NodeId
+    term: Term
+    moved_bytes: int
 
 
 @value
@@ -136,6 +145,7 @@ Event = (
     | Received
     | Answered
     | CallFailed
+    | BytesMoved
     | Propose
     | ReadIndex
     | Persisted

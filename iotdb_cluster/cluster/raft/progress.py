@@ -1,129 +1,130 @@
-"""A leader's record of one peer: how far its log matches, which calls are in flight, what is due."""
+"""A leader's record of one peer: how far its log matches, and which entries it gets next."""
 
+from enum import Enum, auto
+
+from iotdb_cluster.cluster.raft.catch_up import CatchUp
+from iotdb_cluster.cluster.raft.heartbeats import Heartbeats
 from iotdb_cluster.cluster.raft.log import RaftLog
-from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat
+from iotdb_cluster.cluster.raft.messages import AppendRequest
+from iotdb_cluster.cluster.raft.standing import Standing
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.identity import EntryId, LogIndex
 
-APPEND_SHARE_MIN = 1 / 256
-APPEND_SHARE_GROWTH = 1.125
-"""About six appends succeed before their size is back at the one that has failed."""
+
+class Flow(Enum):
+    """How the leader sends entries to a peer."""
+
+    PROBING = auto()
+    """The leader does not know where the logs meet. It sends one append at a time, and goes back after a mismatch."""
+    STREAMING = auto()
+    """The last append has matched. The leader sends new entries without waiting for the answers."""
+    PAUSED = auto()
+    """A call has failed. The leader probes again once a pause is over and the peer has answered a heartbeat."""
+    SNAPSHOT = auto()
+    """The peer needs entries that the log has dropped. It gets no appends until `SnapshotSent`."""
 
 
 @value
-class InflightCall:
-    """An unanswered append or heartbeat, and the peer's `match_index` when it was sent."""
+class InflightAppend:
+    """An unanswered append, and the peer's `match_index` when it was sent."""
 
-    message: AppendRequest | Heartbeat
+    message: AppendRequest
     match_index: LogIndex
 
 
-@value
-class PeerRecord:
-    """What a leader remembers of a peer for its later terms. `acknowledged` counts only committed entries."""
-
-    acknowledged: LogIndex
-    has_regressed: bool
-    has_diverged: bool
-    append_share: float
-
-
 class Progress:
-    """A leader's record of one peer. A peer that leaves and comes back gets a new object.
+    """Follows the replication of the leader's log to one peer. A peer that leaves and comes back gets a new object.
 
-    Invariants: `match_index < next_index`. `match_index` never decreases, unless the peer `has_regressed`. While
-    `is_probing`, the leader sends one append at a time to find the last common entry.
+    `flow` says what the peer gets next:
+
+    - A term begins with PROBING, and the first append that matches leads to STREAMING. A mismatch leads back.
+    - A failed call leads to PAUSED, so that a dead peer costs only heartbeats.
+    - SNAPSHOT ends only with its own outcome, in PROBING or PAUSED. Late answers to appends do not end it.
+
+    Three parts keep what does not concern the entries: `heartbeats`, the peer's `standing`, and a learner's `catch_up`.
+
+    Invariants: `match_index < next_index`. `match_index` never decreases, unless the peer `has_regressed`.
     """
 
     __slots__ = (
         "_backoff",
-        "acked_round",
-        "acknowledged_before",
+        "_furthest_bytes",
+        "_retry_at_ms",
+        "advanced_at_ms",
         "append_sent_ms",
-        "append_share",
         "appends",
-        "catch_up_started_ms",
-        "catch_up_target",
-        "commit_told",
-        "has_diverged",
-        "has_refused",
-        "has_regressed",
-        "heartbeat",
-        "heartbeat_failed",
-        "heartbeat_sent_ms",
+        "catch_up",
+        "expects_match",
+        "flow",
+        "heartbeats",
         "installed_index",
-        "is_beat_due",
-        "is_caught_up",
-        "is_checked",
-        "is_paused",
-        "is_probing",
-        "is_sure",
         "last_contact_ms",
         "match_index",
-        "needs_snapshot",
         "next_index",
-        "retry_at_ms",
-        "round_asked",
         "spare_until_ms",
-        "voter_since",
+        "standing",
     )
 
     def __init__(self, *, next_index: LogIndex, now_ms: int, voter_since: LogIndex | None) -> None:
-        self.next_index = next_index
-        self.voter_since = voter_since
-        """Index of the membership that made the peer a voter; None for a learner."""
+        self.flow = Flow.PROBING
         self.match_index: LogIndex = 0
-        self.appends: list[InflightCall] = []
-        self.append_sent_ms = 0
-        self.append_share = 1.0
-        """The part of `append_max_bytes` that the next append may have. Safety never depends on it."""
-        self.heartbeat: InflightCall | None = None
-        self.heartbeat_sent_ms = 0
-        self.is_probing = True
-        self.is_sure = False
-        """The next append will match, so it may be a large one."""
-        self.is_paused = False
-        """A call failed: send no appends before `retry_at_ms`, and only after a heartbeat was answered."""
-        self.retry_at_ms = now_ms
-        self.spare_until_ms: int | None = None
-        """The last quorum did not need this peer, so new entries are collected for it until then."""
-        self.needs_snapshot = False
-        """A snapshot is in flight: send no appends until `SnapshotSent`."""
+        """The peer holds the leader's log durably up to here. Only the answer to an append proves that."""
+        self.next_index = next_index
+        """The first entry of the next append."""
+        self.expects_match = False
+        """False while `next_index` is a guess. The leader then sends a single entry, which costs little if it fails."""
         self.installed_index: LogIndex = 0
         """Last index of the snapshot that the peer installed. It proves no match, but hints below it are outdated."""
-        self.acknowledged_before: LogIndex = 0
-        """What the peer acknowledged in an earlier term, or before it regressed. It must still have these entries."""
-        self.has_regressed = False
-        self.has_refused = False
-        """The peer has answered DIVERGED to its last check."""
-        self.has_diverged = False
-        """The peer has refused the history of this leader, and a majority has accepted it since then."""
-        self.is_checked = True
-        """While false, each heartbeat carries a `LogCheck`, and the peer gets no entries and no snapshot."""
+        self.appends: list[InflightAppend] = []
+        self.append_sent_ms = 0
+        self.spare_until_ms: int | None = None
+        """The last quorum did not need this peer, so new entries are collected for it until then."""
         self.last_contact_ms = now_ms
-        self.is_beat_due = True
-        self.heartbeat_failed = False
-        self.commit_told: LogIndex = -1
-        self.round_asked = 0
-        self.acked_round = 0
-        self.is_caught_up = False
-        self.catch_up_target: LogIndex = 0
-        self.catch_up_started_ms = now_ms
+        """When the peer last answered as a follower of this leader."""
+        self.advanced_at_ms = now_ms
+        """When the peer last got further: it acknowledged new entries, or took bytes that it had not taken before."""
+        self.heartbeats = Heartbeats()
+        self.standing = Standing(voter_since)
+        self.catch_up = CatchUp(now_ms)
+        self._furthest_bytes = 0
+        """The most that any attempt has moved since the peer last acknowledged something new."""
+        self._retry_at_ms = now_ms
+        """The end of the pause of PAUSED."""
         self._backoff = 1
+        """So many entries the next mismatch leads back."""
+
+    @property
+    def has_regressed(self) -> bool:
+        return self.standing.has_regressed
+
+    @property
+    def is_caught_up(self) -> bool:
+        return self.catch_up.is_complete
+
+    # ---- sending ----
 
     def may_append(self, inflight_max: int) -> bool:
-        if self.is_paused or self.needs_snapshot or self.has_regressed or self.spare_until_ms is not None:
+        if self.spare_until_ms is not None or not self.standing.may_get_entries:
             return False
-        return self.is_checked and len(self.appends) < (1 if self.is_probing else inflight_max)
+        if self.flow is Flow.STREAMING:
+            return len(self.appends) < inflight_max
+        return self.flow is Flow.PROBING and not self.appends
 
     def append_sent(self, message: AppendRequest, now_ms: int) -> None:
-        """Note a sent append. Unless the leader is probing, the next one need not wait for the answer."""
-        self.appends.append(InflightCall(message, self.match_index))
+        self.appends.append(InflightAppend(message, self.match_index))
         self.append_sent_ms = now_ms
-        if not self.is_probing:
+        if self.flow is Flow.STREAMING:
             self.next_index = message.entries[-1].index + 1
 
-    def take_append(self, message: AppendRequest) -> InflightCall | None:
+    def note_bytes_moved(self, moved_bytes: int, now_ms: int) -> None:
+        """A call with entries or a snapshot has moved so many bytes. A repetition counts only where it gets further."""
+        if moved_bytes > self._furthest_bytes:
+            self._furthest_bytes = moved_bytes
+            self.advanced_at_ms = now_ms
+
+    # ---- outcomes of appends ----
+
+    def take_append(self, message: AppendRequest) -> InflightAppend | None:
         """Remove and return the call of `message`; None if it does not count any more.
 
         Calls are compared by identity: an answer from before the peer left and came back must not count for its new
@@ -135,30 +136,31 @@ class Progress:
                 return call
         return None
 
-    def note_match(self, index: LogIndex) -> bool:
+    def note_match(self, index: LogIndex, now_ms: int) -> bool:
         """The peer holds the leader's log durably up to `index`. True if it did not before."""
-        self.is_probing = False
-        self.is_sure = True
+        if self.flow is not Flow.SNAPSHOT:
+            self.flow = Flow.STREAMING
+        self.expects_match = True
         self._backoff = 1
-        if self.append_share < 1:
-            self.append_share = min(1.0, self.append_share * APPEND_SHARE_GROWTH)
         self.next_index = max(self.next_index, index + 1)
         if index <= self.match_index:
             return False
         self.match_index = index
+        self._note_advance(now_ms)
         return True
 
-    def note_mismatch(self, call: InflightCall, log: RaftLog) -> None:
-        """The peer lacks `prev`. Go back, twice as far each time."""
-        assert isinstance(call.message, AppendRequest)
-        tried = call.message.prev.index
-        was_probing, self.is_probing = self.is_probing, True
+    def note_mismatch(self, message: AppendRequest, log: RaftLog) -> None:
+        """The peer lacks `message.prev`. Go back, twice as far each time."""
+        tried = message.prev.index
+        was_streaming = self.flow is Flow.STREAMING
+        if was_streaming:
+            self.flow = Flow.PROBING
         if self.match_index > 0:
             # The appends arrived out of order. Matched entries stay matched.
             self.next_index = self.match_index + 1
             return
-        self.is_sure = False
-        if was_probing and tried >= self.next_index:
+        self.expects_match = False
+        if not was_streaming and tried >= self.next_index:
             return  # the answer to a heartbeat has already led further back
         if tried <= log.snapshot.index:
             self.next_index = max(1, tried)  # the peer lacks even the snapshot point, so it needs a snapshot
@@ -166,18 +168,54 @@ class Progress:
         self.next_index = max(tried - self._backoff, log.snapshot.index) + 1
         self._backoff *= 2
 
+    def note_append_failed(self, message: AppendRequest, retry_at_ms: int) -> None:
+        """The outcome of an append is unknown. Send its entries again after a pause."""
+        self.next_index = max(self.match_index, min(self.next_index - 1, message.prev.index)) + 1
+        if self.flow is not Flow.SNAPSHOT:
+            self._pause(retry_at_ms)
+
+    # ---- outcomes of snapshots ----
+
+    def note_snapshot(self, last: EntryId, log: RaftLog, sendable: LogIndex, now_ms: int) -> None:
+        """The peer installed a snapshot up to `last`. The next append shows whether its log continues there."""
+        self.flow = Flow.PROBING
+        self._backoff = 1
+        if last.index > self.installed_index:
+            self.installed_index = last.index
+            self._note_advance(now_ms)
+        self._continue_after(last, log, sendable)
+
+    def note_snapshot_failed(self, retry_at_ms: int) -> None:
+        self._pause(retry_at_ms)
+
+    # ---- outcomes of heartbeats ----
+
     def note_hint(self, last: EntryId, log: RaftLog, sendable: LogIndex) -> None:
         """The peer's last entry, from the answer to a heartbeat. Used while nothing matches yet."""
-        if self.match_index == 0 and self.is_probing and last.index >= self.installed_index:
+        if self.match_index == 0 and self.flow is not Flow.STREAMING and last.index >= self.installed_index:
             self._continue_after(last, log, sendable)
 
-    def note_snapshot(self, last: EntryId, log: RaftLog, sendable: LogIndex) -> None:
-        """The peer installed a snapshot up to `last`. The next append shows whether its log continues there."""
-        self.needs_snapshot = False
-        self.is_probing = True
-        self._backoff = 1
-        self.installed_index = max(self.installed_index, last.index)
-        self._continue_after(last, log, sendable)
+    def end_pause_if_over(self, now_ms: int) -> None:
+        """The peer has answered a heartbeat, so an append may reach it, too."""
+        if self.flow is Flow.PAUSED and now_ms >= self._retry_at_ms:
+            self.flow = Flow.PROBING
+
+    def require_check(self) -> None:
+        """Send the peer no entries until it has compared its log with the leader's history. Ask it at once."""
+        self.standing.is_checked = False
+        self.heartbeats.make_due()
+
+    def note_regressed(self, acknowledged: LogIndex, *, is_told: bool) -> None:
+        """The peer lost acknowledged entries and does not count any more. Unless it is told, it gets no more calls."""
+        if is_told:
+            self.require_check()
+        self.standing.acknowledged_before = acknowledged
+        self.standing.has_regressed = True
+        self.match_index = 0
+        self.heartbeats.acked_round = 0
+        self.catch_up.is_complete = False
+
+    # ---- inside ----
 
     def _continue_after(self, last: EntryId, log: RaftLog, sendable: LogIndex) -> None:
         """Continue after `last` if the log contains it, else after the last entry that can be common."""
@@ -185,91 +223,23 @@ class Progress:
             # Keep at least one entry to send: only the answer to an append proves a match.
             meet = min(last.index, max(sendable - 1, log.snapshot.index))
             self.next_index = max(self.match_index, meet) + 1
-            self.is_sure = True
+            self.expects_match = True
         elif last.index < log.snapshot.index:
             self.next_index = max(self.match_index, last.index) + 1
         else:
             meet = log.last_index_of_term_at_most(last.term, last.index)
             self.next_index = max(self.match_index, min(self.next_index - 1, meet)) + 1
 
-    def note_append_failed(self, message: AppendRequest | None, now_ms: int, pause_ms: int) -> None:
-        """The outcome of an append or snapshot is unknown. Send it again after a pause."""
-        self.is_probing = True
-        self.is_paused = True
-        self.retry_at_ms = now_ms + pause_ms
-        if message is not None:
-            self.next_index = max(self.match_index, min(self.next_index - 1, message.prev.index)) + 1
+    def _pause(self, retry_at_ms: int) -> None:
+        self.flow = Flow.PAUSED
+        self._retry_at_ms = retry_at_ms
 
-    def shrink_appends(self) -> None:
-        """An append got no answer. The link may be too slow to carry one of that size before its timeout."""
-        self.append_share = max(APPEND_SHARE_MIN, self.append_share / 2)
-
-    def require_check(self) -> None:
-        self.is_checked = False
-        self.is_beat_due = True
-
-    def note_regressed(self, acknowledged: LogIndex, *, is_told: bool) -> None:
-        """The peer lost acknowledged entries and does not count any more. Unless it is told, it gets no more calls."""
-        if is_told:
-            self.require_check()
-        self.acknowledged_before = acknowledged
-        self.has_regressed = True
-        self.match_index = 0
-        self.acked_round = 0
-        self.is_caught_up = False
-
-    # ---- heartbeats ----
-
-    def heartbeat_due_at_ms(
-        self, commit_index: LogIndex, asked_round: int, commit_interval_ms: int, *, commit_not_before_ms: int
-    ) -> int | None:
-        """When to send the next heartbeat; None while one is in flight, or after a failure until the next interval.
-
-        Regular heartbeats and waiting reads are due at once. A new commit index is sent at most once in
-        `commit_interval_ms`, so that one heartbeat covers many entries.
-        """
-        if self.heartbeat is not None or (self.has_regressed and self.is_checked):
-            return None
-        if self.is_beat_due:
-            return 0
-        if self.heartbeat_failed:
-            return None
-        if asked_round > self.round_asked:
-            return 0
-        if commit_index <= self.commit_told:
-            return None
-        return max(self.heartbeat_sent_ms + commit_interval_ms, commit_not_before_ms)
-
-    def heartbeat_sent(self, message: Heartbeat, now_ms: int) -> None:
-        self.heartbeat = InflightCall(message, self.match_index)
-        self.heartbeat_sent_ms = now_ms
-        self.is_beat_due = False
-        self.commit_told = message.commit_index
-        self.round_asked = message.round
-
-    def take_heartbeat(self, message: Heartbeat) -> InflightCall | None:
-        """Remove and return the call of `message`; None if it does not count any more."""
-        call = self.heartbeat
-        if call is None or call.message is not message:
-            return None
-        self.heartbeat = None
-        return call
-
-    def note_contact(self, now_ms: int) -> None:
-        self.last_contact_ms = now_ms
-
-    # ---- learners ----
-
-    def note_catching_up(self, commit_index: LogIndex, now_ms: int, round_ms: int) -> None:
-        """Replicate in rounds (Raft thesis, "Catching up new servers"). A fast round means caught up."""
-        if self.match_index >= self.catch_up_target:
-            self.is_caught_up = self.match_index > 0 and now_ms - self.catch_up_started_ms <= round_ms
-            self.catch_up_target = commit_index
-            self.catch_up_started_ms = now_ms
-        elif now_ms - self.catch_up_started_ms > round_ms:
-            self.is_caught_up = False
+    def _note_advance(self, now_ms: int) -> None:
+        self.advanced_at_ms = now_ms
+        self._furthest_bytes = 0
 
     def check(self, last_index: LogIndex) -> None:
         assert self.match_index < self.next_index, f"{self.match_index} < {self.next_index}"
         assert self.match_index <= last_index, f"{self.match_index} <= {last_index}"
-        assert not (self.is_probing and len(self.appends) > 1 and self.is_sure and self.match_index == 0)
+        is_probing = self.flow is not Flow.STREAMING
+        assert not (is_probing and len(self.appends) > 1 and self.expects_match and self.match_index == 0)

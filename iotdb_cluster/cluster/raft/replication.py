@@ -21,9 +21,10 @@ from iotdb_cluster.cluster.raft.messages import (
     TimeoutNow,
     Verdict,
 )
-from iotdb_cluster.cluster.raft.progress import PeerRecord, Progress
+from iotdb_cluster.cluster.raft.progress import Flow, Progress
 from iotdb_cluster.cluster.raft.reads import ReadQueue
 from iotdb_cluster.cluster.raft.sending import Sender
+from iotdb_cluster.cluster.raft.standing import Agreement, PeerRecord
 from iotdb_cluster.cluster.raft.state import GroupState
 from iotdb_cluster.cluster.raft.transfer import LeadershipTransfer
 from iotdb_cluster.errors import LeaderResumed
@@ -63,6 +64,8 @@ class Leadership:
         """Index of this term's first entry. Entries and reads before it must wait until it is committed."""
         self._uncommitted: deque[Appended] = deque()
         """Oldest first, and at most one for each millisecond. They show a leader that commits nothing."""
+        self.advanced_at_ms = state.now_ms
+        """When a quorum last got closer to holding the next entry that waits. Each tick updates it."""
         if state.is_bootstrapped:
             self._append_empty()
         elif state.log.last_index > 0:
@@ -76,11 +79,11 @@ class Leadership:
             record = self._state.peer_records.get(peer)
             if record is None:
                 continue
-            progress.has_diverged = record.has_diverged
-            progress.append_share = record.append_share
+            if record.has_diverged:
+                progress.standing.agreement = Agreement.DIVERGED
             if self._must_have(peer, progress, record.acknowledged):
-                progress.acknowledged_before = record.acknowledged
-                progress.has_regressed = record.has_regressed
+                progress.standing.acknowledged_before = record.acknowledged
+                progress.standing.has_regressed = record.has_regressed
 
     @property
     def is_over(self) -> bool:
@@ -189,8 +192,8 @@ class Leadership:
         for peer in sorted(members - self.progress.keys()):
             self.progress[peer] = self._new_progress(peer)
         for peer, progress in self.progress.items():
-            if progress.voter_since is None:
-                progress.voter_since = self._voter_since(peer)
+            if progress.standing.voter_since is None:
+                progress.standing.voter_since = self._voter_since(peer)
 
     def _new_progress(self, peer: NodeId) -> Progress:
         # Always send the last entry: only the answer to an append proves a match.
@@ -222,30 +225,38 @@ class Leadership:
             return
         state = self._state
         if answer.verdict is Verdict.AGREE:
-            progress.note_contact(state.now_ms)
-            progress.is_paused = False
+            progress.last_contact_ms = state.now_ms
             index = message.entries[-1].index
             if self._is_spare(peer, progress, index):
                 progress.spare_until_ms = progress.append_sent_ms + state.settings.spare_append_delay_ms
-            if progress.note_match(index):
+            if progress.note_match(index, state.now_ms):
                 self._note_catching_up(progress)
                 self.commit()
         elif answer.verdict is Verdict.LOG_MISMATCH and message.prev.index > 0:
-            progress.note_contact(state.now_ms)
+            progress.last_contact_ms = state.now_ms
             if message.prev.index <= call.match_index:
                 self._regressed(peer, progress, call.match_index, message.prev.index - 1)
             else:
-                progress.note_mismatch(call, state.log)
+                progress.note_mismatch(message, state.log)
         elif answer.verdict is Verdict.WRITTEN_TWICE:
             raise LeaderResumed(state.term, peer)
         else:
             if answer.verdict is Verdict.DIVERGED:
                 progress.require_check()
-            progress.note_append_failed(message, state.now_ms, state.settings.heartbeat_interval_ms)
+            progress.note_append_failed(message, self._retry_at_ms())
+
+    def bytes_moved(self, peer: NodeId, moved_bytes: int) -> None:
+        """This is no contact: the system of a process that hangs takes bytes, too."""
+        progress = self.progress.get(peer)
+        if progress is not None:
+            progress.note_bytes_moved(moved_bytes, self._state.now_ms)
+
+    def _retry_at_ms(self) -> int:
+        return self._state.now_ms + self._state.settings.heartbeat_interval_ms
 
     def _is_spare(self, peer: NodeId, progress: Progress, index: LogIndex) -> bool:
         """True if a voter answers an append that a quorum held without it."""
-        return not progress.is_probing and self._is_voter(peer) and index <= self._state.commit_index
+        return progress.flow is Flow.STREAMING and self._is_voter(peer) and index <= self._state.commit_index
 
     def heartbeat_answered(self, peer: NodeId, message: Heartbeat, answer: HeartbeatAnswer) -> None:
         """AGREE confirms this leader for the reads of `message.round` and earlier rounds.
@@ -254,11 +265,11 @@ class Leadership:
         that the peer lost acknowledged entries.
         """
         progress = self.progress.get(peer)
-        call = progress.take_heartbeat(message) if progress is not None else None
+        call = progress.heartbeats.take(message) if progress is not None else None
         if progress is None or call is None:
             return
         if answer.verdict is not Verdict.AGREE:
-            progress.heartbeat_failed = True
+            progress.heartbeats.note_failed()
             if answer.verdict is Verdict.DIVERGED:
                 self._diverged(peer, progress)
             return
@@ -271,20 +282,17 @@ class Leadership:
                 # It was told and has not stopped. So it has its right disk again, or has left the group in between.
                 self.progress[peer] = self._new_progress(peer)
             return
-        progress.note_contact(state.now_ms)
-        progress.heartbeat_failed = False
-        progress.acked_round = max(progress.acked_round, message.round)
-        acknowledged = max(call.match_index, progress.acknowledged_before)
+        progress.last_contact_ms = state.now_ms
+        progress.heartbeats.note_agreed(message)
+        acknowledged = max(call.match_index, progress.standing.acknowledged_before)
         if answer.last is not None and answer.last.index < acknowledged:
             self._regressed(peer, progress, acknowledged, answer.last.index)
             return
         if message.check is not None:
-            progress.is_checked = True
-            progress.has_refused = progress.has_diverged = False
+            progress.standing.note_accepted()
         if answer.last is not None:
             progress.note_hint(answer.last, state.log, self._sender.sendable(peer))
-        if progress.is_paused and state.now_ms >= progress.retry_at_ms:
-            progress.is_paused = False
+        progress.end_pause_if_over(state.now_ms)
         self._note_catching_up(progress)
         self._confirm_reads()
 
@@ -311,22 +319,24 @@ class Leadership:
         That holds for a learner, and for a new voter that has not acknowledged the membership which made it one: as a
         learner it received committed entries only.
         """
-        return self._is_voter(peer) and progress.voter_since is not None and acknowledged >= progress.voter_since
+        voter_since = progress.standing.voter_since
+        return self._is_voter(peer) and voter_since is not None and acknowledged >= voter_since
 
     def _diverged(self, peer: NodeId, progress: Progress) -> None:
         """The peer refuses this leader's history. It must stop only if a majority has that history.
 
         So all peers are checked again. The majority may have gone another way while this leader stood still.
         """
-        if not progress.has_refused:
-            progress.has_refused = True
+        standing = progress.standing
+        if standing.agreement is Agreement.UNDISPUTED:
+            standing.agreement = Agreement.REFUSED
             for each in self.progress.values():
                 each.require_check()
             return
-        agreeing = {other for other, each in self.progress.items() if each.is_checked and not each.has_regressed}
+        agreeing = {other for other, each in self.progress.items() if each.standing.may_get_entries}
         has_majority = self.has_committed_own_term and self._state.has_quorum(agreeing | {self._state.me})
-        if has_majority and not progress.has_diverged:
-            progress.has_diverged = True
+        if has_majority and standing.agreement is Agreement.REFUSED:
+            standing.agreement = Agreement.DIVERGED
             progress.require_check()
             self._state.emit(PeerDiverged(peer))
 
@@ -337,12 +347,11 @@ class Leadership:
         if progress is None:
             return
         if isinstance(message, AppendRequest) and progress.take_append(message) is not None:
-            progress.note_append_failed(message, self._state.now_ms, self._state.settings.heartbeat_interval_ms)
-            progress.shrink_appends()
+            progress.note_append_failed(message, self._retry_at_ms())
             for other in self.progress.values():
                 other.spare_until_ms = None  # the next quorum may need it
-        elif isinstance(message, Heartbeat) and progress.take_heartbeat(message) is not None:
-            progress.heartbeat_failed = True
+        elif isinstance(message, Heartbeat) and progress.heartbeats.take(message) is not None:
+            progress.heartbeats.note_failed()
 
     def timeout_now_answered(self, message: TimeoutNow, answer: HeartbeatAnswer) -> None:
         self.transfer.answered(message, answer)
@@ -350,17 +359,18 @@ class Leadership:
     def snapshot_sent(self, event: SnapshotSent) -> None:
         """A snapshot was installed or failed. Only the answer to the next append proves a match."""
         progress = self.progress.get(event.peer)
-        if progress is None or not progress.needs_snapshot:
+        if progress is None or progress.flow is not Flow.SNAPSHOT:
             return
         if event.ok:
-            progress.note_snapshot(event.last, self._state.log, self._sender.sendable(event.peer))
+            progress.note_snapshot(event.last, self._state.log, self._sender.sendable(event.peer), self._state.now_ms)
         else:
-            progress.needs_snapshot = False
-            progress.note_append_failed(None, self._state.now_ms, self._state.settings.heartbeat_interval_ms)
+            progress.note_snapshot_failed(self._retry_at_ms())
 
     def _note_catching_up(self, progress: Progress) -> None:
         state = self._state
-        progress.note_catching_up(state.commit_index, state.now_ms, state.settings.election_timeout_min_ms)
+        progress.catch_up.note(
+            progress.match_index, state.commit_index, state.now_ms, state.settings.election_timeout_min_ms
+        )
 
     @property
     def is_busy_appending(self) -> bool:
@@ -444,7 +454,7 @@ class Leadership:
 
     def _is_confirmed(self, round_: int) -> bool:
         """True if a quorum has answered heartbeats of this round or a later one."""
-        who = {peer for peer, progress in self.progress.items() if progress.acked_round >= round_}
+        who = {peer for peer, progress in self.progress.items() if progress.heartbeats.acked_round >= round_}
         return self._state.has_quorum(who | {self._state.me})
 
     # ---- time ----
@@ -465,16 +475,37 @@ class Leadership:
             return
         self._next_beat_ms = state.now_ms + settings.heartbeat_interval_ms
         for progress in self.progress.values():
-            progress.is_beat_due = True
+            progress.heartbeats.make_due()
             self._note_catching_up(progress)
-        stalled_before = state.now_ms - settings.leader_stall_timeout_ms
-        if not self.has_contact(settings.election_timeout_max_ms):
+        self._note_advance()
+        if not self.has_contact(settings.election_timeout_max_ms) or self._is_stalled():
             self._must_step_down = True
-        elif self._uncommitted and self._uncommitted[0].at_ms < stalled_before:
-            self._must_step_down = True  # a quorum answers, yet nothing is committed: a disk hangs
         for read in self.reads.take_older_than(state.now_ms - settings.election_timeout_max_ms):
             self._refuse(read.token, Refusal.NOT_READY)
         self.transfer.tick()
+
+    def _note_advance(self) -> None:
+        """Find the latest time since which each member of some quorum has got further, or needs nothing more.
+
+        So a transfer to a learner or to a minority excuses no stall, and none excuses the leader's own disk.
+        """
+        state = self._state
+        awaited = max(state.commit_index + 1, self.first_own_index)
+        if state.durable_index < awaited:
+            return
+        who = {state.me} | {peer for peer, progress in self.progress.items() if progress.match_index >= awaited}
+        for peer in sorted(self.progress.keys() - who, key=lambda each: -self.progress[each].advanced_at_ms):
+            who.add(peer)
+            if state.has_quorum(who):
+                self.advanced_at_ms = max(self.advanced_at_ms, self.progress[peer].advanced_at_ms)
+                return
+
+    def _is_stalled(self) -> bool:
+        """True if entries have waited for long, and nothing has moved for them. A disk hangs, or a link loses them."""
+        if not self._uncommitted:
+            return False
+        silent_since_ms = max(self._uncommitted[0].at_ms, self.advanced_at_ms)
+        return self._state.now_ms - silent_since_ms > self._state.settings.leader_stall_timeout_ms
 
     # ---- messages ----
     def send_what_is_due(self) -> None:
@@ -492,10 +523,9 @@ class Leadership:
             # Another leader may replace acknowledged entries, but not committed ones.
             state.peer_records = {
                 peer: PeerRecord(
-                    min(max(progress.match_index, progress.acknowledged_before), state.commit_index),
+                    min(max(progress.match_index, progress.standing.acknowledged_before), state.commit_index),
                     progress.has_regressed,
-                    progress.has_diverged,
-                    progress.append_share,
+                    progress.standing.has_diverged,
                 )
                 for peer, progress in self.progress.items()
             }

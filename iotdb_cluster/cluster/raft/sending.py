@@ -5,8 +5,9 @@ from dataclasses import replace
 
 from iotdb_cluster.cluster.raft.effects import Send, SendSnapshot
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat, LogCheck
-from iotdb_cluster.cluster.raft.progress import Progress
+from iotdb_cluster.cluster.raft.progress import Flow, Progress
 from iotdb_cluster.cluster.raft.reads import ReadQueue
+from iotdb_cluster.cluster.raft.standing import Standing
 from iotdb_cluster.cluster.raft.state import GroupState
 from iotdb_cluster.cluster.raft.transfer import LeadershipTransfer
 from iotdb_cluster.types.entries import PLAN_FORMATS, Entry
@@ -15,8 +16,8 @@ from iotdb_cluster.types.identity import LogIndex, NodeId
 SPARE_MAX_BYTES = 64 * 1024
 """The most that is collected for a spare voter. Larger calls gain nothing from waiting."""
 
-_Requests = dict[tuple[LogIndex, LogIndex, float], AppendRequest]
-"""The appends of one step, by their first index, their last allowed index, and `Progress.append_share`."""
+_Requests = dict[tuple[LogIndex, LogIndex], AppendRequest]
+"""The appends of one step, by their first index and their last allowed index."""
 
 
 class Sender:
@@ -68,10 +69,12 @@ class Sender:
             if progress.spare_until_ms is not None:
                 self._delay_appends(progress, progress.spare_until_ms)
             self._send_appends(peer, progress, requests)
+            if not progress.standing.may_get_heartbeats:
+                continue
             asked_round = self._reads.asked_round if self._is_voter(peer) else 0
             state = self._state
-            not_before_ms = 0 if progress.commit_told < self._urgent_index else self._burst_until_ms
-            due_at_ms = progress.heartbeat_due_at_ms(
+            not_before_ms = 0 if progress.heartbeats.commit_told < self._urgent_index else self._burst_until_ms
+            due_at_ms = progress.heartbeats.due_at_ms(
                 state.commit_index, asked_round, interval_ms, commit_not_before_ms=not_before_ms
             )
             if due_at_ms is None:
@@ -82,15 +85,16 @@ class Sender:
                 if heartbeat is None:
                     heartbeat = Heartbeat(state.term, state.me, state.commit_index, self._reads.round)
                     self._reads.heartbeat_sent()
-                message = heartbeat if progress.is_checked else replace(heartbeat, check=self._check(peer, progress))
-                progress.heartbeat_sent(message, state.now_ms)
+                standing = progress.standing
+                message = heartbeat if standing.is_checked else replace(heartbeat, check=self._check(peer, standing))
+                progress.heartbeats.note_sent(message, progress.match_index, state.now_ms)
                 state.emit(Send(peer, message))
 
-    def _check(self, peer: NodeId, progress: Progress) -> LogCheck:
+    def _check(self, peer: NodeId, standing: Standing) -> LogCheck:
         state = self._state
         has_majority = state.log.term_at(state.commit_index) == state.term
-        forgotten = progress.acknowledged_before if progress.has_regressed else 0
-        return LogCheck(peer, state.log.history, forgotten, has_diverged=progress.has_diverged and has_majority)
+        forgotten = standing.acknowledged_before if standing.has_regressed else 0
+        return LogCheck(peer, state.log.history, forgotten, has_diverged=standing.has_diverged and has_majority)
 
     def _delay_appends(self, progress: Progress, until_ms: int) -> None:
         """Collect entries for a spare voter, so that one call and one sync carry many of them.
@@ -119,17 +123,17 @@ class Sender:
         sendable = self.sendable(peer)
         while progress.next_index <= sendable and progress.may_append(settings.inflight_appends_max):
             if progress.next_index <= log.snapshot.index:
-                progress.needs_snapshot = True
+                progress.flow = Flow.SNAPSHOT
                 self._state.emit(SendSnapshot(peer, log.snapshot.index))
                 return
-            last = sendable if progress.is_sure else progress.next_index
-            key = progress.next_index, last, progress.append_share
+            last = sendable if progress.expects_match else progress.next_index
+            key = progress.next_index, last
             request = requests.get(key)
             if request is None:
                 entries = log.entries_within(
                     progress.next_index,
                     last,
-                    max_bytes=int(settings.append_max_bytes * progress.append_share),
+                    max_bytes=settings.append_max_bytes,
                     max_entries=settings.append_max_entries,
                 )
                 request = AppendRequest(self._state.term, log.id_at(progress.next_index - 1), entries)

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping
 from iotdb_cluster.cluster.raft.effects import Committed, Effect, Role, SaveEntries, SaveHardState, SaveSnapshotPoint
 from iotdb_cluster.cluster.raft.events import ContextChanged
 from iotdb_cluster.cluster.raft.log import RaftLog
-from iotdb_cluster.cluster.raft.progress import PeerRecord
 from iotdb_cluster.cluster.raft.settings import RaftSettings
+from iotdb_cluster.cluster.raft.standing import PeerRecord
 from iotdb_cluster.errors import EntriesContradicted, LogDiverged
 from iotdb_cluster.types.entries import Entry
 from iotdb_cluster.types.history import History

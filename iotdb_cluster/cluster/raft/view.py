@@ -156,6 +156,12 @@ class RaftView:
         return self._leadership is not None and self._leadership.transfer.backs_off_from(peer)
 
     @property
+    def advanced_at_ms(self) -> int | None:
+        """When a leader last got closer to committing the entries that wait; None for other roles. For any thread."""
+        leadership = self._leadership
+        return None if leadership is None else leadership.advanced_at_ms
+
+    @property
     def is_busy_appending(self) -> bool:
         """True for a leader that can send no voter another append now."""
         return self._leadership is not None and self._leadership.is_busy_appending

@@ -3,8 +3,10 @@
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from iotdb_cluster.cluster.raft.messages import Answer, Message
+from iotdb_cluster.clock import OnProgress
+from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Message
 from iotdb_cluster.cluster.replication.waiting import Outcome
+from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node
 from iotdb_cluster.types.introduction import Introduction
@@ -19,19 +21,45 @@ IDENTIFIER_CONFLICT = -5
 CLUSTER_TOO_SMALL = -9
 ASK_AGAIN = -10
 
+LARGE_APPEND_BYTES = 64 * 1024
+
+
+def call_timeout_ms(message: Message, settings: Settings) -> int:
+    """How long a call of the Raft core may be silent.
+
+    A large append gets as long as its leader can afford. A lost packet or a long sync must not make it begin again.
+    """
+    if isinstance(message, AppendRequest) and sum([len(entry.body) for entry in message.entries]) > LARGE_APPEND_BYTES:
+        return max(settings.raft_call_timeout_ms, settings.leader_stall_timeout_ms)
+    return settings.raft_call_timeout_ms
+
 
 class Peers(Protocol):
     """Thread-safe. Every call reaches the intended node or fails, because nodes prove their identity.
 
     Methods with `on_done` return at once. They call it exactly once, in any thread.
+
+    A timeout limits silence: a call goes on while its bytes move. Only heartbeats, votes and probes have a fixed time.
     """
 
     def send_message(
-        self, to: Node, group: GroupId, message: Message, on_done: Callable[[Answer | None], None]
+        self,
+        to: Node,
+        group: GroupId,
+        message: Message,
+        on_done: Callable[[Answer | None], None],
+        on_progress: OnProgress | None = None,
     ) -> None:
         """Send a message of the Raft core. `on_done` gets the answer, or None if there is none."""
 
-    def send_snapshot(self, to: Node, group: GroupId, data: bytes, on_done: Callable[[Exception | None], None]) -> None:
+    def send_snapshot(
+        self,
+        to: Node,
+        group: GroupId,
+        data: bytes,
+        on_done: Callable[[Exception | None], None],
+        on_progress: OnProgress | None = None,
+    ) -> None:
         """Send a snapshot. `on_done` gets None once it is installed, or the error."""
 
     def report(self, leader: Node, plans: Sequence[bytes]) -> None:

@@ -6,12 +6,13 @@ from typing import assert_never
 
 import structlog
 
-from iotdb_cluster.clock import Deadline
+from iotdb_cluster.clock import Deadline, OnProgress
 from iotdb_cluster.cluster.raft import effects as fx
 from iotdb_cluster.cluster.raft.core import Raft
-from iotdb_cluster.cluster.raft.events import Answered, CallFailed, Event, ReadIndex, Received
-from iotdb_cluster.cluster.raft.messages import Answer, Message
+from iotdb_cluster.cluster.raft.events import Answered, BytesMoved, CallFailed, Event, ReadIndex, Received
+from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Message
 from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.cluster.replication.peers import call_timeout_ms
 from iotdb_cluster.cluster.replication.waiting import (
     NotLeader,
     Outcome,
@@ -256,7 +257,27 @@ class RaftMember(ABC):
             event = CallFailed(to, message) if answer is None else Answered(to, message, answer)
             self.context.runtime.post_late(self.group, event, lambda: self.raft.awaits(event))
 
-        self.context.peers.send_message(node, self.group, message, done)
+        on_progress = self.transfer_watch(to) if isinstance(message, AppendRequest) else None
+        self.context.peers.send_message(node, self.group, message, done, on_progress)
+
+    def transfer_watch(self, to: NodeId) -> OnProgress:
+        """For a call by which this leader sends entries or a snapshot.
+
+        It tells the core that the bytes move. It ends the call with the term, because the link is needed for the next.
+        """
+        term = self.raft.term
+        clock, interval_ms = self.context.clock, self.context.settings.heartbeat_interval_ms
+        tell_at_ms = clock.now_ms() + interval_ms
+
+        def on_progress(moved_bytes: int) -> bool:
+            nonlocal tell_at_ms
+            if clock.now_ms() < tell_at_ms:
+                return True
+            tell_at_ms = clock.now_ms() + interval_ms
+            self.context.runtime.post_late(self.group, BytesMoved(to, term, moved_bytes), lambda: False)
+            return self.raft.term == term and not self.is_closed
+
+        return on_progress
 
     def _send_snapshot(self, effect: fx.SendSnapshot) -> None:
         node = self.context.address_book.find(effect.to)
@@ -274,7 +295,8 @@ class RaftMember(ABC):
         """Process another member's request. The answer waits until everything it promises is durable."""
         token: Pending[Answer] = Pending()
         self.context.runtime.post(self.group, Received(message, token))
-        return await token.within(self._raft_deadline())
+        timeout_ms = call_timeout_ms(message, self.context.settings)
+        return await token.within(Deadline.after(self.context.clock, timeout_ms))
 
     async def propose(
         self, payloads: Sequence[Payload], deadline: Deadline, plans: Sequence[object | None] | None = None
@@ -354,6 +376,3 @@ class RaftMember(ABC):
             raise NotLeader(f"no leader of group {self.group} answered in time", None)
         pause_ms = backoff_ms(attempt, RETRY_MS, self.context.settings.election_timeout_min_ms // 6)
         await pause(Deadline(now_ms + min(pause_ms, left_ms - RETRY_MS)))
-
-    def _raft_deadline(self) -> Deadline:
-        return Deadline.after(self.context.clock, self.context.settings.raft_call_timeout_ms)

@@ -68,7 +68,7 @@ class ThriftClient(Channel):
         self.protocol = protocol
 
     def call(self, method: str, args: Sequence[Any], timeout_ms: int) -> Any:
-        """Send a call and wait for its result, each for at most `timeout_ms`."""
+        """Send a call and wait for its result. Each may make no progress for `timeout_ms`."""
         return self.receive(method, self.send(method, args, timeout_ms), timeout_ms)
 
     def start_call(self, method: str, args: Sequence[Any], timeout_ms: int) -> Pending[Any]:
@@ -84,10 +84,11 @@ class ThriftClient(Channel):
         message = self._codec.encode_call(self._service, method, args, seqid=seqid, protocol=self.protocol)
         return BegunCall(method, seqid, self.begin_send(message), begun_at_s)
 
-    def end_call(self, begun: BegunCall, timeout_ms: int) -> Any:
-        """Wait for the answer to a call."""
-        if begun.unsent:
-            self.end_send(begun.unsent, timeout_ms)
+    def end_call(self, begun: BegunCall, timeout_ms: int, waited_ms: int = 0) -> Any:
+        """Wait for the answer to a call. `waited_ms` of the timeout have passed already."""
+        if not begun.unsent:
+            return self.receive(begun.method, begun.seqid, timeout_ms, waited_ms)
+        self.end_send(begun.unsent, timeout_ms)
         return self.receive(begun.method, begun.seqid, timeout_ms)
 
     def send(self, method: str, args: Sequence[Any], timeout_ms: int) -> int:
@@ -101,8 +102,8 @@ class ThriftClient(Channel):
             self.end_send(begun.unsent, timeout_ms)
         return begun.seqid
 
-    def receive(self, method: str, seqid: int, timeout_ms: int) -> Any:
-        message = self.receive_frame(timeout_ms)
+    def receive(self, method: str, seqid: int, timeout_ms: int, waited_ms: int = 0) -> Any:
+        message = self.receive_frame(timeout_ms, waited_ms)
         try:
             return self._codec.decode_reply(message, self._service, method, seqid)
         except MalformedInput as error:

@@ -4,12 +4,14 @@ import ssl
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from math import inf
 from typing import Self
 
+from iotdb_cluster.clock import OnProgress
 from iotdb_cluster.errors import OutcomeUnknown, TlsFailed, Unreachable
 from iotdb_cluster.protocol.network.dialer import dial
-from iotdb_cluster.protocol.rpc.patience import Patience
-from iotdb_cluster.protocol.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, POLL_S, PlainAnswer, Stream
+from iotdb_cluster.protocol.rpc.patience import PROGRESS_NOTE, Patience
+from iotdb_cluster.protocol.rpc.stream import AT_ONCE, FIRST_READ_BYTES, LARGE_READ_BYTES, PlainAnswer, Stream
 from iotdb_cluster.tls import Tls, cause_of
 from iotdb_cluster.types.disk import Bytes
 from iotdb_cluster.types.identity import address_text
@@ -20,21 +22,37 @@ SILENT_MS = 3_000
 ASKING_MS = 4_000
 """The answer to this question takes at most so long."""
 
+NOTES_MAX_COUNT = 10_000
+"""A node sends at most one progress note a second. Without a limit, notes could hold the caller for ever."""
+
 _SPEAKS_HTTP = "speaks HTTP, as the console's port does. Use a Thrift port of the node, such as its client port"
 
 
 class Channel:
     """A connected socket, used by one thread at a time. Any error closes it.
 
-    Timeouts begin with the call; see also `allow_progress_until`. `Unreachable` means that no complete message was
-    sent, so the call had no effect. Later errors are `OutcomeUnknown`.
+    A call fails on silence, never on its size: its timeout begins again whenever its bytes move, or the other side
+    sends a progress note. Only `allow_progress_until` limits the whole call. `on_progress` gets the bytes that the
+    present call has moved so far.
+
+    `Unreachable` means that no complete message was sent, so the call had no effect. Later errors are `OutcomeUnknown`.
 
     A machine without power or network does not end its connections. So `is_alive` is called now and then while an
     answer is missing, with the IP address of the other side (see `liveness_at`). If it returns false, nobody waits
     any longer.
     """
 
-    __slots__ = ("_frame_max_bytes", "_has_received", "_latest_s", "_stream", "ip", "is_alive", "name")
+    __slots__ = (
+        "_frame_max_bytes",
+        "_has_received",
+        "_latest_s",
+        "_moved_bytes",
+        "_stream",
+        "ip",
+        "is_alive",
+        "name",
+        "on_progress",
+    )
 
     def __init__(
         self,
@@ -46,7 +64,9 @@ class Channel:
     ) -> None:
         self.name = address_text(address)
         self.is_alive = is_alive
-        self._latest_s = AT_ONCE
+        self.on_progress: OnProgress | None = None
+        self._moved_bytes = 0
+        self._latest_s = inf
         self._frame_max_bytes = frame_max_bytes
         self._has_received = False
         if tls is None:
@@ -102,7 +122,7 @@ class Channel:
         return False
 
     def allow_progress_until(self, latest_s: float) -> None:
-        """Let a call outlast its timeout while its bytes move, up to this time of `time.monotonic`."""
+        """Let progress prolong calls only up to this time of `time.monotonic`. With `AT_ONCE`, timeouts are fixed."""
         self._latest_s = latest_s
 
     def check_open(self) -> None:
@@ -117,12 +137,13 @@ class Channel:
 
     def begin_send(self, message: bytes) -> Bytes:
         """Send what the socket takes without waiting. Return the rest of the frame, also after an error."""
+        self._moved_bytes = 0
         return self._stream.begin_send(len(message).to_bytes(4, "big"), message)
 
     def end_send(self, rest: Bytes, timeout_ms: int) -> None:
         """Send the rest of a frame."""
         try:
-            self._stream.end_send_patiently(rest, Patience(timeout_ms / 1000, self._latest_s))
+            self._stream.end_send_patiently(rest, self._patience(timeout_ms))
         except BlockingIOError:
             self.close()
             raise Unreachable(f"{self.name} did not take the whole call within {timeout_ms} ms") from None
@@ -130,12 +151,11 @@ class Channel:
             self.close()
             raise Unreachable(f"{self.name} did not take the whole call: {error.strerror or error}") from error
 
-    def receive_frame(self, timeout_ms: int) -> bytes:
-        patience = Patience(timeout_ms / 1000, self._latest_s)
+    def receive_frame(self, timeout_ms: int, waited_ms: int = 0) -> bytes:
+        """The answer to the last call, which has been silent for `waited_ms` already."""
+        patience = self._patience(timeout_ms, waited_ms)
         try:
-            buffer = self._first(patience)
-            while len(buffer) < 4:
-                buffer += self._take(4 - len(buffer), patience.ends_at_s)
+            buffer = self._beginning(patience)
             length = int.from_bytes(buffer[:4], "big", signed=True)
             if not 0 < length <= self._frame_max_bytes:
                 raise self._broken(_SPEAKS_HTTP if buffer[:4] == b"HTTP" else f"announced a frame of {length} bytes")
@@ -144,8 +164,7 @@ class Channel:
                 raise self._broken("sent more than one answer to one call")
             parts = [buffer[4:]]
             while missing > 0:
-                patience.count(len(parts[-1]))
-                parts.append(self._take(min(missing, LARGE_READ_BYTES), patience.ends_at_s, expects_all=True))
+                parts.append(self._more(min(missing, LARGE_READ_BYTES), patience))
                 missing -= len(parts[-1])
         except BlockingIOError:
             raise self._broken(f"gave no answer within {timeout_ms} ms") from None
@@ -163,12 +182,31 @@ class Channel:
     def close(self) -> None:
         self._stream.close()
 
-    def _first(self, patience: Patience) -> bytes:
-        """The first bytes of an answer.
+    def _patience(self, timeout_ms: int, waited_ms: int = 0) -> Patience:
+        return Patience(timeout_ms / 1000, self._latest_s, self._note_progress, waited_ms / 1000)
 
-        The call may still be on its way: the kernel takes megabytes at once, however slow the link is.
-        """
-        unacknowledged, asked_at_s = 0, AT_ONCE
+    def _note_progress(self, new_bytes: int) -> bool:
+        self._moved_bytes += new_bytes
+        return self.on_progress is None or self.on_progress(self._moved_bytes)
+
+    def _beginning(self, patience: Patience) -> bytes:
+        """The first bytes of the frame of an answer, with its whole length. Progress notes before it are skipped."""
+        buffer = b""
+        for _ in range(NOTES_MAX_COUNT):
+            buffer = buffer or self._first(patience)
+            while len(buffer) < 4:
+                buffer += self._more(4 - len(buffer), patience)
+            if not buffer.startswith(PROGRESS_NOTE):
+                return buffer
+            buffer = buffer[4:]
+            patience.restart()
+            if patience.is_over and not buffer:
+                raise BlockingIOError("notes do not prolong this call")
+        raise self._broken(f"sent {NOTES_MAX_COUNT} progress notes, but no answer")
+
+    def _first(self, patience: Patience) -> bytes:
+        """The next bytes from the other side. The call may still be on its way to it."""
+        asked_at_s = AT_ONCE
         while True:
             ask_at_s = max(asked_at_s, patience.progressed_at_s) + SILENT_MS / 1000
             may_ask = ask_at_s < patience.ends_at_s - ASKING_MS / 1000
@@ -176,22 +214,23 @@ class Channel:
                 # A name may lead to several machines, so ask the one of this connection.
                 is_alive = self.is_alive(self.ip)
                 with suppress(BlockingIOError):  # the answer may have come meanwhile
-                    return self._take(FIRST_READ_BYTES, AT_ONCE)
+                    return self._taken(self._stream.poll(FIRST_READ_BYTES, patience, AT_ONCE))
                 if not is_alive:
                     raise self._broken("does not answer any more")
                 asked_at_s = time.monotonic()
                 continue
-            poll_at_s = min(time.monotonic() + POLL_S, ask_at_s if may_ask else patience.ends_at_s)
+            ends_at_s = ask_at_s if may_ask else patience.ends_at_s
             try:
-                return self._take(FIRST_READ_BYTES, poll_at_s)
+                return self._taken(self._stream.poll(FIRST_READ_BYTES, patience, ends_at_s))
             except BlockingIOError:
-                before, unacknowledged = unacknowledged, self._stream.unacknowledged_bytes()
-                patience.count(max(0, before - unacknowledged))
+                self._stream.count_delivered(patience)
                 if patience.is_over:
                     raise
 
-    def _take(self, size: int, ends_at_s: float, *, expects_all: bool = False) -> bytes:
-        received = self._stream.receive(size, ends_at_s, expects_all=expects_all)
+    def _more(self, size: int, patience: Patience) -> bytes:
+        return self._taken(self._stream.receive_patiently(size, patience, expects_all=True))
+
+    def _taken(self, received: bytes) -> bytes:
         if not received:
             raise self._broken("closed the connection before its answer")
         self._has_received = True

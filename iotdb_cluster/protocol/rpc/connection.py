@@ -4,16 +4,19 @@ import socket
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from math import inf
 from typing import Any
 
 import structlog
 
+from iotdb_cluster.clock import RequestProgress
 from iotdb_cluster.errors import NoLeader
 from iotdb_cluster.protocol.rpc.dialects import DialectDispatcher
 from iotdb_cluster.protocol.rpc.dispatch import Answer, Dispatcher
 from iotdb_cluster.protocol.rpc.frames import (
     HEAD_BYTES,
+    FramedMessages,
     MessageNotAdmitted,
     MessageRefused,
     Messages,
@@ -23,7 +26,7 @@ from iotdb_cluster.protocol.rpc.frames import (
 )
 from iotdb_cluster.protocol.rpc.handshake import Handshake
 from iotdb_cluster.protocol.rpc.other_clients import HTTP_REFUSAL, NOT_HTTP, is_http
-from iotdb_cluster.protocol.rpc.patience import Patience
+from iotdb_cluster.protocol.rpc.patience import PROGRESS_NOTE, Patience
 from iotdb_cluster.protocol.rpc.stream import FIRST_READ_BYTES, Stream
 from iotdb_cluster.protocol.wire.limits import Limits
 from iotdb_cluster.system.admission import Admission, Ticket
@@ -76,6 +79,8 @@ class Connection:
     """The node that the caller has proved to be; None for tools."""
     certificate: dict[str, Any] | None = None
     """The caller's verified certificate, if it has shown one."""
+    reads_progress_notes: bool = False
+    """True once the caller has said so, at its login or in its `hello`. Others would take a note for a bad answer."""
     closing: bool = False
     _on_close: list[Callable[["Connection"], None]] = field(default_factory=list)
     _is_answering: bool = False
@@ -142,6 +147,7 @@ class Connection:
         return None
 
     def _serve(self, messages: Messages, ticket: Ticket) -> None:
+        RequestProgress(partial(self._tell_progress, messages)).make_current()
         while not self.closing:
             ticket.is_exempt = self.is_proven
             answer = self._next_answer(messages)
@@ -157,6 +163,18 @@ class Connection:
             del answer  # An idle connection must not keep megabytes alive.
         if self.closing:
             self._refuse_late_call(messages)
+
+    def _tell_progress(self, messages: Messages) -> bool:
+        """Tell the caller that its request advances. False if it has left."""
+        if self.has_hung_up():
+            return False
+        if self.reads_progress_notes and isinstance(messages, FramedMessages):
+            try:
+                self._send(b"", PROGRESS_NOTE, is_last=False)
+            except OSError:
+                self.end(at_once=True)  # No answer can follow a part of a note.
+                return False
+        return True
 
     def _next_answer(self, messages: Messages) -> Answer | None:
         """Read a call, and carry it out. None if the caller has ended the connection."""

@@ -94,11 +94,11 @@ class _BudgetedReceiver:
             self._patience.restart()
         while not self._patience.is_over:
             try:
-                received = self._stream.receive(self._room_bytes, monotonic() + POLL_S, expects_all=expects_all)
+                ends_at_s = monotonic() + POLL_S
+                received = self._stream.poll(self._room_bytes, self._patience, ends_at_s, expects_all=expects_all)
             except BlockingIOError:
                 self._ticket.check_sender()
             else:
-                self._patience.count(len(received))
                 self._room_bytes -= len(received)
                 return received
         return b""
@@ -257,16 +257,10 @@ Messages = FramedMessages | PlainMessages
 
 def _more(stream: Stream, max_bytes: int, patience: Patience, *, expects_all: bool = False) -> bytes:
     """More bytes of a message. Empty if the other side ends or the time is over."""
-    while True:
-        try:
-            received = stream.receive(min(max_bytes, LARGE_READ_BYTES), patience.ends_at_s, expects_all=expects_all)
-        except BlockingIOError:
-            # Timeouts are rounded down.
-            if patience.is_over:
-                return b""
-        else:
-            patience.count(len(received))
-            return received
+    try:
+        return stream.receive_patiently(min(max_bytes, LARGE_READ_BYTES), patience, expects_all=expects_all)
+    except BlockingIOError:
+        return b""
 
 
 def _incomplete(what: str, begun: bytes | bytearray, patience: Patience) -> MessageRefused:

@@ -30,7 +30,7 @@ JOIN_BYTES = 64 * 1024
 AT_ONCE = 0.0
 """A deadline that is always over."""
 
-POLL_S = 1.0
+POLL_S = 0.5
 """A thread that waits for a slow transfer checks this often whether it has made progress."""
 
 RECORD_BYTES = 16 * 1024
@@ -51,12 +51,16 @@ class Stream:
     Other failures are `OSError`s, too. TLS works on buffers in memory, so the socket keeps its flags and timeouts.
     """
 
-    __slots__ = ("_incoming", "_outgoing", "_timeouts_ms", "_tls", "socket")
+    __slots__ = ("_incoming", "_outgoing", "_received_bytes", "_timeouts_ms", "_tls", "_undelivered_bytes", "socket")
 
     def __init__(self, sock: socket.socket) -> None:
         self.socket = sock
         self._timeouts_ms = {socket.SO_RCVTIMEO: 0, socket.SO_SNDTIMEO: 0}
         self._tls: ssl.SSLObject | None = None
+        self._received_bytes = 0
+        """All that the socket has given. With TLS, this grows before a record is complete."""
+        self._undelivered_bytes = 0
+        """How much of the last message had not reached the other machine at the last `count_delivered`."""
 
     def tune(self) -> None:
         """Send small messages immediately, and notice within two minutes if the other machine is gone."""
@@ -98,6 +102,23 @@ class Stream:
             self._incoming.write(received)
         return plain
 
+    def receive_patiently(self, max_bytes: int, patience: Patience, *, expects_all: bool = False) -> bytes:
+        """As `receive`, but for as long as bytes keep coming."""
+        while True:
+            try:
+                return self.poll(max_bytes, patience, patience.ends_at_s, expects_all=expects_all)
+            except BlockingIOError:
+                if patience.is_over:
+                    raise
+
+    def poll(self, max_bytes: int, patience: Patience, ends_at_s: float, *, expects_all: bool = False) -> bytes:
+        """As `receive`, for at most `POLL_S`. Counts what has come, even if that is only a part of a TLS record."""
+        before = self._received_bytes
+        try:
+            return self.receive(max_bytes, min(ends_at_s, time.monotonic() + POLL_S), expects_all=expects_all)
+        finally:
+            patience.count(self._received_bytes - before)
+
     def peek(self, ends_at_s: float = inf) -> bytes:
         """The next byte on the socket, which stays there. Empty if the other side has ended."""
         return self._receive(1, ends_at_s, socket.MSG_PEEK)
@@ -106,6 +127,7 @@ class Stream:
         """Send what the socket takes without waiting. Return the rest for `end_send`, also after an error."""
         if self._tls is not None:
             prefix, message = b"", self._encrypt(self._tls, prefix + message)
+        self._undelivered_bytes = len(prefix) + len(message)
         try:
             if len(message) > JOIN_BYTES:
                 sent = self.socket.sendmsg((prefix, message), (), socket.MSG_DONTWAIT)
@@ -130,16 +152,22 @@ class Stream:
         """
         while rest:
             poll_at_s = min(patience.ends_at_s, time.monotonic() + POLL_S)
-            try:
-                sent = self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, poll_at_s))
-            except BlockingIOError:
-                if patience.is_over:
-                    raise
-            else:
-                patience.count(sent)
-                rest = rest[sent:]
+            with suppress(BlockingIOError):
+                rest = rest[self.socket.send(rest, self._limit(socket.SO_SNDTIMEO, poll_at_s)) :]
+            self.count_delivered(patience, len(rest))
+            if rest and patience.is_over:
+                raise BlockingIOError("the other side takes no more bytes")
 
-    def unacknowledged_bytes(self) -> int:
+    def count_delivered(self, patience: Patience, unsent_bytes: int = 0) -> None:
+        """Count the bytes of the last message that have reached the other machine since the last count.
+
+        What the own kernel has taken proves nothing: it takes megabytes at once, however slow the link is.
+        """
+        before = self._undelivered_bytes
+        self._undelivered_bytes = unsent_bytes + self._unacknowledged_bytes()
+        patience.count(max(0, before - self._undelivered_bytes))
+
+    def _unacknowledged_bytes(self) -> int:
         """How much of what was sent has not reached the other machine yet. 0 if the system does not tell."""
         try:
             return int(struct.unpack("i", fcntl.ioctl(self.socket, termios.TIOCOUTQ, bytes(4)))[0])
@@ -171,7 +199,9 @@ class Stream:
         self._tls = None
 
     def _receive(self, max_bytes: int, ends_at_s: float, flags: int = 0) -> bytes:
-        return self.socket.recv(max_bytes, flags | self._limit(socket.SO_RCVTIMEO, ends_at_s))
+        received = self.socket.recv(max_bytes, flags | self._limit(socket.SO_RCVTIMEO, ends_at_s))
+        self._received_bytes += len(received)
+        return received
 
     def _encrypt(self, tls: ssl.SSLObject, plain: bytes) -> bytes:
         parts = []

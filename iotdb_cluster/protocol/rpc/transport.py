@@ -4,6 +4,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, Protocol
 
+from iotdb_cluster.clock import OnProgress
 from iotdb_cluster.pending import Pending
 from iotdb_cluster.types.identity import Node
 from iotdb_cluster.types.introduction import Introduction
@@ -36,6 +37,9 @@ class Transport(Protocol):
     """Calls to other nodes, over sockets or a simulated network.
 
     A call fails unless the other side has proved by `hello` to be the intended node.
+
+    A timeout limits silence, so a call of any size gets over any link that works. Only the calls of CONTROL lanes have
+    a fixed time, because they must find out quickly that a peer is of no use.
     """
 
     def send(
@@ -46,15 +50,20 @@ class Transport(Protocol):
         build: Callable[[], Invocation],
         timeout_ms: int,
         on_done: Callable[[Any], None],
+        on_progress: OnProgress | None = None,
     ) -> None:
         """Call without waiting. Calls in one lane keep their order.
 
         `lane` is a kind and a number, such as the group. `build` creates the call just before it is sent, in the
-        sending thread. `on_done` gets the result or an exception, exactly once, in any thread.
+        sending thread. `on_done` gets the result or an exception, exactly once, in any thread. `on_progress` gets the
+        bytes that the call has moved so far.
         """
 
     def call(self, to: Node, port: Port, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
-        """Call a node. Fails with `Unreachable` if nothing was sent, else with `OutcomeUnknown` or the peer's error."""
+        """Call a node. Fails with `Unreachable` if nothing was sent, else with `OutcomeUnknown` or the peer's error.
+
+        The progress of the call counts for the `RequestProgress` of its caller.
+        """
 
     def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Pending[Introduction]:
         """Send `hello` to a meta port. Works even if that node refuses us."""

@@ -10,7 +10,7 @@ from iotdb_cluster.client.connections.statuses import had_no_effect, typed
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.errors import RemoteError
-from iotdb_cluster.protocol.rpc import channel, stream
+from iotdb_cluster.protocol.rpc import stream
 from tests.client.rig import ClientPort, client_ports
 from tests.nodes.rig import one_node
 from tests.process.conftest import wait_for
@@ -31,8 +31,7 @@ def short_limits(monkeypatch):
     monkeypatch.setattr(failover, "CONNECT_TIMEOUT_MS", 100)
     monkeypatch.setattr(failover, "ATTEMPT_TIMEOUT_MS", 1_000)
     monkeypatch.setattr(failover, "FIRST_CONTACT_S", 0.12)
-    for module in (channel, stream):
-        monkeypatch.setattr(module, "POLL_S", 0.05)
+    monkeypatch.setattr(stream, "POLL_S", 0.05)
 
 
 def test_a_write_goes_to_another_node_if_its_node_has_closed_the_connection():

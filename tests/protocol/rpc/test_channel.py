@@ -81,7 +81,7 @@ def test_an_answer_may_come_in_any_pieces() -> None:
         (reply(5, 2), "this answers call 2, not 1"),
         (reply(5, 1) + reply(6, 2), "more than one answer"),
         (framed(b"\x80\x01\x00\x02nonsense"), "an invalid answer to requestStatementId"),
-        (bytes(4), "a frame of 0 bytes"),
+        (b"\xff" * 4, "a frame of -1 bytes"),
         (b"\x7f\xff\xff\xff", "a frame of 2147483647 bytes"),
         (reply(5, 1)[:-1], "gave no answer within 50 ms"),
         (b"", "gave no answer within 50 ms"),

@@ -152,7 +152,7 @@ def test_a_batch_has_the_earliest_of_similar_deadlines(busy):
     for timeout_ms in (TIMEOUT_MS, TIMEOUT_MS - DEADLINES_APART_MS, TIMEOUT_MS + 1):
         busy.call(rows_of("root.a.d"), timeout_ms)
     assert [1, 2] == busy.counts
-    assert Deadline(TIMEOUT_MS - DEADLINES_APART_MS) == busy.sent[1].deadline
+    assert TIMEOUT_MS - DEADLINES_APART_MS == busy.sent[1].deadline.at_ms
 
 
 @pytest.mark.parametrize("returning", [1, 3])

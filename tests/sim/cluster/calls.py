@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from types import CoroutineType
 from typing import Any, Protocol
 
+from iotdb_cluster.clock import OnProgress, RequestProgress
 from iotdb_cluster.errors import (
     ClusterError,
     Fault,
@@ -19,6 +20,7 @@ from iotdb_cluster.errors import (
     Unreachable,
 )
 from iotdb_cluster.protocol.rpc.dispatch import Service
+from iotdb_cluster.protocol.rpc.patience import PROGRESS_BYTES
 from iotdb_cluster.protocol.wire.codec import ApplicationError, Codec
 from tests.sim.cluster.network import Network, Place
 from tests.sim.cluster.scheduler import Act
@@ -66,6 +68,7 @@ class SimConnection:
     is_proven: bool = False
     peer: Any = None
     certificate: Any = None
+    reads_progress_notes: bool = False
     closing: bool = False
     _on_close: list[Callable[[Any], None]] = field(default_factory=list)
 
@@ -104,8 +107,10 @@ class Endpoint:
         self.is_closed = False
         """True once a stopping node accepts no more calls here."""
 
-    def serve(self, frame: bytes, connection: SimConnection, reply: Callable[[bytes], None]) -> None:
-        """Serve one call; `reply` gets the answer's frame, at once or later."""
+    def serve(
+        self, frame: bytes, connection: SimConnection, reply: Callable[[bytes], None], send_note: Act = lambda: None
+    ) -> None:
+        """Serve one call; `reply` gets the answer's frame, at once or later. Progress notes may come before it."""
         self.served += 1
         try:
             call = self._codec.decode_call(frame, self.service.name)
@@ -128,13 +133,22 @@ class Endpoint:
             else:
                 reply(self._codec.encode_exception(call, ApplicationError.INTERNAL_ERROR, str(error)))
 
+        def tell_caller() -> bool:
+            if connection.reads_progress_notes:
+                send_note()
+            return not connection.closing
+
+        async def handle(handler: Coroutine[Any, None, Any]) -> Any:
+            RequestProgress(tell_caller).make_current()
+            return await handler
+
         try:
             result = self.service.begin(call, connection)
         except ClusterError as error:
             done(None, error)
             return
         if type(result) is CoroutineType:
-            self.actor.run(result, done)
+            self.actor.run(handle(result), done)
         else:
             done(result, None)
 
@@ -181,6 +195,19 @@ class Caller:
         return Connection(self, host, port, service, self.connections)
 
 
+@dataclass(slots=True)
+class _Call:
+    """A call that waits for its answer."""
+
+    method: str
+    on_done: OnDone
+    timeout_ms: int
+    on_progress: OnProgress | None
+    """None if the timeout is fixed. Otherwise it begins again with each progress, as that of a `Channel` does."""
+    moved_bytes: int = 0
+    renewals: int = 0
+
+
 class Connection:
     """A client's side: one call after the other, answers by sequence number; broken by the first error."""
 
@@ -191,18 +218,25 @@ class Connection:
         self._service = service
         self._number = number
         self._seqid = 0
-        self._waiting: dict[int, tuple[str, OnDone]] = {}
+        self._waiting: dict[int, _Call] = {}
         self._opened: tuple[int, SimConnection] | None = None
         self.is_broken = False
         self.was_introduced = False
         """For whoever says `hello` first."""
 
-    def call(self, method: str, args: tuple[Any, ...], timeout_ms: int, on_done: OnDone) -> None:
+    def call(
+        self,
+        method: str,
+        args: tuple[Any, ...],
+        timeout_ms: int,
+        on_done: OnDone,
+        on_progress: OnProgress | None = None,
+    ) -> None:
         """Call; `on_done` gets the result, `Unreachable`, `OutcomeUnknown` or `RemoteError`, exactly once."""
         caller, actor = self._caller, self._caller.actor
         self._seqid += 1
         seqid = self._seqid
-        self._waiting[seqid] = method, on_done
+        self._waiting[seqid] = _Call(method, on_done, timeout_ms, on_progress)
         frame = caller.codec.encode_call(self._service, method, args, seqid=seqid)
         target = caller.find(self._host)
         if target is None:
@@ -214,12 +248,44 @@ class Connection:
             self._arrive(target, frame, seqid)
 
         caller.network.trace.message(actor.place, place, method, len(frame))
-        caller.network.send(actor.place, place, arrive, can_repeat=method in REPEATABLE)
-        actor.in_ms(timeout_ms, lambda: self._overdue(seqid, timeout_ms))
+        caller.network.send(
+            actor.place,
+            place,
+            arrive,
+            can_repeat=method in REPEATABLE,
+            size_bytes=len(frame),
+            on_progress=self._counter(seqid),
+        )
+        actor.in_ms(timeout_ms, lambda: self._overdue(seqid, 0))
 
-    def _overdue(self, seqid: int, timeout_ms: int) -> None:
-        if seqid not in self._waiting:
+    def _counter(self, seqid: int) -> OnProgress:
+        """Follows one message of a call over a slow link. The message ends with its connection."""
+        counted_bytes = 0
+
+        def count(passed_bytes: int) -> bool:
+            nonlocal counted_bytes
+            new_bytes = passed_bytes - counted_bytes
+            if new_bytes >= PROGRESS_BYTES:
+                counted_bytes = passed_bytes
+                self._caller.actor.now(lambda: self._progressed(seqid, new_bytes))
+            return not self.is_broken
+
+        return count
+
+    def _progressed(self, seqid: int, new_bytes: int) -> None:
+        call = self._waiting.get(seqid)
+        if call is None or call.on_progress is None:
+            return
+        call.moved_bytes += new_bytes
+        call.renewals = renewals = call.renewals + 1
+        timeout_ms = call.timeout_ms if call.on_progress(call.moved_bytes) else 0
+        self._caller.actor.in_ms(timeout_ms, lambda: self._overdue(seqid, renewals))
+
+    def _overdue(self, seqid: int, renewals: int) -> None:
+        call = self._waiting.get(seqid)
+        if call is None or call.renewals != renewals:
             return  # most calls are answered
+        timeout_ms = call.timeout_ms
         if self._opened is None:
             self._fail(seqid, Unreachable(f"no connection to {self._host} within {timeout_ms} ms"))
         else:
@@ -254,16 +320,30 @@ class Connection:
 
         def reply(answer: bytes) -> None:
             network.trace.message(place, actor.place, "answer", len(answer))
-            network.send(place, actor.place, lambda: actor.now(lambda: self._answered(seqid, answer)), is_answer=True)
+            network.send(
+                place,
+                actor.place,
+                lambda: actor.now(lambda: self._answered(seqid, answer)),
+                is_answer=True,
+                size_bytes=len(answer),
+                on_progress=self._counter(seqid),
+            )
 
-        target.now(lambda: endpoint.serve(frame, connection, reply))
+        def note_arrives() -> None:
+            actor.now(lambda: self._progressed(seqid, PROGRESS_BYTES))
+
+        def send_note() -> None:
+            network.send(place, actor.place, note_arrives, is_answer=True, can_repeat=False)
+
+        target.now(lambda: endpoint.serve(frame, connection, reply, send_note))
 
     # -- back at the caller --------------------------------------------------------------------------------------------
 
     def _answered(self, seqid: int, frame: bytes) -> None:
         if seqid not in self._waiting:
             return  # late or repeated
-        method, on_done = self._waiting.pop(seqid)
+        call = self._waiting.pop(seqid)
+        method, on_done = call.method, call.on_done
         try:
             result = self._caller.codec.decode_reply(frame, self._service, method, seqid)
         except RemoteError as error:
@@ -277,15 +357,15 @@ class Connection:
     def _fail(self, seqid: int, error: RequestError) -> None:
         if seqid not in self._waiting:
             return
-        _, on_done = self._waiting.pop(seqid)
+        call = self._waiting.pop(seqid)
         self._break(error)
-        on_done(error)
+        call.on_done(error)
 
     def _break(self, error: RequestError) -> None:
         self.is_broken = True
         waiting, self._waiting = self._waiting, {}
-        for _, on_done in waiting.values():
-            on_done(error)
+        for call in waiting.values():
+            call.on_done(error)
         if self._opened is not None:
             connection = self._opened[1]
             target = self._caller.find(self._host)

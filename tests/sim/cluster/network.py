@@ -8,6 +8,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from random import Random
 
+from iotdb_cluster.clock import OnProgress
+from tests.sim.cluster.links import PACKET_BYTES, Wire, carry
 from tests.sim.cluster.scheduler import MS, Act, Scheduler
 from tests.sim.cluster.trace import Trace
 
@@ -45,6 +47,11 @@ class Network:
     """Pairs in the direction in which no call passes. Answers do, as through a firewall that tracks connections."""
     slow: dict[Place, int] = field(default_factory=dict)
     """Places whose messages take so many times longer."""
+    uplinks: dict[Place, Wire] = field(default_factory=dict)
+    downlinks: dict[Place, Wire] = field(default_factory=dict)
+    """Of the places whose links have a rate. Other links carry any message at once."""
+    drops_large: set[Place] = field(default_factory=set)
+    """Places whose links drop every message that needs a full packet, as a badly configured tunnel does."""
     busy_us: dict[Place, int] = field(default_factory=dict)
     """How far a place is ahead of now in what it is doing: it is in the middle of a turn that takes time."""
     straggler_us: int = -(10**12)
@@ -65,11 +72,45 @@ class Network:
         return self.connections
 
     def send(
-        self, source: Place, target: Place, deliver: Act, *, is_answer: bool = False, can_repeat: bool = True
+        self,
+        source: Place,
+        target: Place,
+        deliver: Act,
+        *,
+        is_answer: bool = False,
+        can_repeat: bool = True,
+        size_bytes: int = 1,
+        on_progress: OnProgress = lambda moved_bytes: True,
     ) -> None:
-        """Bring a message over, or lose it; `deliver` may be called twice, the second time much later."""
+        """Bring a message over, or lose it; `deliver` may be called twice, the second time much later.
+
+        On a link with a rate, `on_progress` gets the bytes that have passed so far.
+        """
+        if size_bytes > PACKET_BYTES and not self.drops_large.isdisjoint((source, target)):
+            self.lost += 1
+        elif source in self.uplinks or target in self.downlinks:
+            began_us = self.scheduler.now_us
+
+            def wires() -> list[Wire] | None:
+                if self._is_blocked(source, target, is_answer) or self.crashed_us.get(source, -1) >= began_us:
+                    return None
+                return [wire for wire in (self.uplinks.get(source), self.downlinks.get(target)) if wire is not None]
+
+            def passed() -> None:
+                if self.scheduler.now_us - began_us > LONG_US:
+                    self.straggler_us = self.scheduler.now_us
+                self._send_whole(source, target, deliver, is_answer, can_repeat)
+
+            carry(self.scheduler, wires, size_bytes, on_progress, passed)
+        else:
+            self._send_whole(source, target, deliver, is_answer, can_repeat)
+
+    def _is_blocked(self, source: Place, target: Place, is_answer: bool) -> bool:
+        return not self.passes(source, target) or (not is_answer and (source, target) in self.firewalled)
+
+    def _send_whole(self, source: Place, target: Place, deliver: Act, is_answer: bool, can_repeat: bool) -> None:
         weather, random = self.weather, self.random
-        is_blocked = not self.passes(source, target) or (not is_answer and (source, target) in self.firewalled)
+        is_blocked = self._is_blocked(source, target, is_answer)
         if is_blocked or random.random() < (weather.answer_loss if is_answer else weather.loss):
             self.lost += 1
             return
@@ -115,14 +156,28 @@ class Network:
         self.cut_one_way(left, right)
         self.cut_one_way(right, left)
 
+    def limit_rate(self, place: Place, kbit: int) -> None:
+        """The link of a place carries so many kbit/s in each direction."""
+        self.uplinks[place] = Wire(kbit)
+        self.downlinks[place] = Wire(kbit)
+
+    def repair_link(self, place: Place) -> None:
+        """The link of a place carries any message at once."""
+        self.uplinks.pop(place, None)
+        self.downlinks.pop(place, None)
+        self.drops_large.discard(place)
+
+    def has_bad_link(self, place: Place) -> bool:
+        return place in self.slow or place in self.uplinks or place in self.drops_large
+
     def heal_except(self, places: set[Place]) -> None:
         """Every link works again, but for those from and to `places`."""
         self.cut = {link for link in self.cut if not places.isdisjoint(link)}
         self.firewalled = {link for link in self.firewalled if not places.isdisjoint(link)}
         self.slow = {place: factor for place, factor in self.slow.items() if place in places}
+        for place in (self.uplinks.keys() | self.drops_large) - places:
+            self.repair_link(place)
 
     def heal(self) -> None:
         """Every link works again, at its usual pace."""
-        self.cut.clear()
-        self.firewalled.clear()
-        self.slow.clear()
+        self.heal_except(set())

@@ -165,7 +165,7 @@ class Process:
         journal.identifier = lambda: self.node.context.me.identifier
         journal.same_disk, owner.has_other_disk = not owner.has_other_disk, False
         self.caller = Caller(owner, hardware.network, hardware.codec, hardware.find)
-        self.transport = SimTransport(self.caller, settings.secret, lambda: self.node.introductions)
+        self.transport = SimTransport(self.caller, owner.clock, settings.secret, lambda: self.node.introductions)
         self.node = ClusterNode(
             settings=settings,
             disk=owner.disk,

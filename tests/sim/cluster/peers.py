@@ -4,6 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from iotdb_cluster.clock import Clock, OnProgress, RequestProgress
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
 from iotdb_cluster.errors import NotAuthenticated, Unreachable
 from iotdb_cluster.pending import Pending
@@ -16,13 +17,14 @@ from tests.sim.cluster.calls import Caller, Connection, OnDone
 SERVICES = {Port.META: "MetaExtension", Port.DATA: "DataExtension"}
 
 _Build = Callable[[], Invocation]
-_Job = tuple[_Build, int, OnDone]
+_Job = tuple[_Build, int, OnDone, OnProgress | None]
 
 
 class SimTransport:
     """Calls of one node to others."""
 
-    def __init__(self, caller: Caller, secret: bytes, introductions: Callable[[], Introductions]) -> None:
+    def __init__(self, caller: Caller, clock: Clock, secret: bytes, introductions: Callable[[], Introductions]) -> None:
+        self._clock = clock
         self._caller = caller
         self._secret = secret
         self._introductions = introductions
@@ -38,13 +40,15 @@ class SimTransport:
         build: _Build,
         timeout_ms: int,
         on_done: OnDone,
+        on_progress: OnProgress | None = None,
     ) -> None:
         """Queue a call on its lane."""
         key = (to, port, lane)
         queue = self._lanes.get(key)
         if queue is None:
             queue = self._lanes[key] = _LaneQueue(self, to, port)
-        queue.add((build, timeout_ms, on_done))
+        has_fixed_time = lane[0] is Lane.CONTROL
+        queue.add((build, timeout_ms, on_done, None if has_fixed_time else on_progress or _is_wanted))
 
     def call(self, to: Node, port: Port, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
         """Call over a connection of its own, kept for the next one when all went well."""
@@ -60,7 +64,13 @@ class SimTransport:
             else:
                 pending.resolve(result)
 
-        self.introduced(connection, to, lambda: (method, arguments), timeout_ms, done)
+        request = RequestProgress.current()
+
+        def note_progress(moved_bytes: int) -> bool:
+            request.note(self._clock.now_ms())
+            return True
+
+        self.introduced(connection, to, lambda: (method, arguments), timeout_ms, done, note_progress)
         return pending
 
     def introduce(self, ip: str, meta_port: int, timeout_ms: int) -> Pending[Introduction]:
@@ -123,12 +133,20 @@ class SimTransport:
         number = to.meta_port if port is Port.META else to.data_port
         return self._caller.connect(to.ip, number, SERVICES[port])
 
-    def introduced(self, connection: Connection, to: Node, build: _Build, timeout_ms: int, on_done: OnDone) -> None:
+    def introduced(
+        self,
+        connection: Connection,
+        to: Node,
+        build: _Build,
+        timeout_ms: int,
+        on_done: OnDone,
+        on_progress: OnProgress | None,
+    ) -> None:
         """Call over a connection; `hello` first, where that was not said on it yet."""
 
         def go_on() -> None:
             method, arguments = build()
-            connection.call(method, arguments, timeout_ms, on_done)
+            connection.call(method, arguments, timeout_ms, on_done, on_progress)
 
         def greeted(answer: Any) -> None:
             if isinstance(answer, Exception):
@@ -163,6 +181,10 @@ class SimTransport:
             connection.call("hello", (greeting.request(),), timeout_ms, greeted)
 
 
+def _is_wanted(moved_bytes: int) -> bool:
+    return True
+
+
 class _LaneQueue:
     """One call at a time; a connection that broke is replaced for the next one."""
 
@@ -182,7 +204,7 @@ class _LaneQueue:
         if self._is_busy or not self.waiting:
             return
         self._is_busy = True
-        build, timeout_ms, on_done = self.waiting.popleft()
+        build, timeout_ms, on_done, on_progress = self.waiting.popleft()
         if self._connection is None or self._connection.is_broken:
             self._connection = self._transport.connect(self._to, self._port)
 
@@ -191,4 +213,4 @@ class _LaneQueue:
             on_done(result)
             self._next()
 
-        self._transport.introduced(self._connection, self._to, build, timeout_ms, done)
+        self._transport.introduced(self._connection, self._to, build, timeout_ms, done, on_progress)

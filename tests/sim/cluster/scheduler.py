@@ -2,6 +2,7 @@
 
 import heapq
 from collections.abc import Callable, Coroutine
+from contextvars import Context
 from typing import Any
 
 from iotdb_cluster.errors import ClusterError
@@ -64,6 +65,8 @@ class Task:
         self._resume_soon = resume_soon
         self._resume_at = resume_at
         self._on_done = on_done
+        self._variables = Context()
+        """What a thread has for itself in a real node."""
         self._wait = 0
         self.is_done = False
 
@@ -82,7 +85,7 @@ class Task:
             return  # the other of settling and deadline came first
         self._wait += 1
         try:
-            suspension: Suspension = self._coroutine.send(None)
+            suspension: Suspension = self._variables.run(self._coroutine.send, None)
         except StopIteration as finished:
             self.is_done = True
             self._on_done(finished.value, None)

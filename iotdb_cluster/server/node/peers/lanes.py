@@ -11,9 +11,11 @@ from typing import Any
 
 import structlog
 
+from iotdb_cluster.clock import OnProgress
 from iotdb_cluster.errors import Busy, ClusterError, Unreachable
 from iotdb_cluster.protocol.rpc.caller import BegunCall
 from iotdb_cluster.protocol.rpc.listener import join_all
+from iotdb_cluster.protocol.rpc.stream import AT_ONCE
 from iotdb_cluster.protocol.rpc.transport import Invocation, Lane, Port
 from iotdb_cluster.server.node.peers.peer_connection import Connector, PeerConnection
 from iotdb_cluster.types.identity import Node
@@ -37,8 +39,11 @@ class QueuedCall:
     """`build` makes the call when it is sent; `on_done` gets the result or the error."""
 
     build: Callable[[], Invocation]
+    timeout_ms: int
     ends_at_ms: int
+    """The end of its first timeout, which includes its time in the queue."""
     on_done: Callable[[Any], None]
+    on_progress: OnProgress | None = None
     begun: BegunCall | None = None
     """Set once it was sent."""
 
@@ -150,10 +155,13 @@ class _LaneThread:
 
     def _outcome(self, call: QueuedCall) -> Any:
         try:
+            if call.begun is None and self._connector.now_ms() >= call.ends_at_ms:
+                raise Unreachable(f"the call was queued until its time was over; {self.key[0]} was not called")
             connection = self._connection or self._connect(call.ends_at_ms)
             if call.begun is None:
                 call.begun = connection.begin_call(*call.build())
-            return self._connector.end_call(connection, call.begun, call.ends_at_ms)
+            connection.on_progress = call.on_progress
+            return self._connector.end_call(connection, call.begun, call.ends_at_ms, call.timeout_ms)
         except ClusterError as error:
             if self._connection is not None and not self._connection.is_open:
                 self._drop()
@@ -161,12 +169,15 @@ class _LaneThread:
         except Exception as error:
             log.error("call_not_built", lane=self.thread.name, exc_info=error)
             return error
+        finally:
+            if self._connection is not None:
+                self._connection.on_progress = None  # It may keep a large message alive.
 
     def _connect(self, ends_at_ms: int) -> PeerConnection:
-        to, port, _ = self.key
-        if self._connector.now_ms() >= ends_at_ms:
-            raise Unreachable(f"the call was queued until its time was over; {to} was not called")
+        to, port, (kind, _) = self.key
         self._connection = connection = self._connector.connect(to, port, ends_at_ms)
+        if kind is Lane.CONTROL:
+            connection.allow_progress_until(AT_ONCE)
         self._descriptor = connection.descriptor
         self._poll.register(self._descriptor, select.POLLIN)
         if self._connector.now_ms() >= ends_at_ms:

@@ -78,9 +78,9 @@ class Connector:
             log.info("peer_reached", peer=str(to), port=port.value)
         return connection
 
-    def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int) -> Any:
+    def end_call(self, connection: PeerConnection, call: BegunCall, ends_at_ms: int, timeout_ms: int) -> Any:
         """Wait for the answer to a call of a lane; raises its error."""
-        answer = connection.end_call(call, self.left_ms(ends_at_ms))
+        answer = connection.end_call(call, timeout_ms, timeout_ms - self.left_ms(ends_at_ms))
         if call.method == HEARTBEAT:
             self.round_trips(str(connection.peer.node.identifier)).add(perf_counter() - call.begun_at_s)
         return answer

@@ -2,10 +2,13 @@
 
 import threading
 from collections.abc import Callable
+from math import inf
+from time import monotonic
 from typing import Any
 
 import structlog
 
+from iotdb_cluster.clock import OnProgress, RequestProgress
 from iotdb_cluster.errors import RemoteError, StatusCode, Unreachable
 from iotdb_cluster.pending import BlockingCall, Pending
 from iotdb_cluster.protocol.rpc.transport import Invocation, Lane, Port
@@ -41,21 +44,31 @@ class PeerTransport:
         build: Callable[[], Invocation],
         timeout_ms: int,
         on_done: Callable[[Any], None],
+        on_progress: OnProgress | None = None,
     ) -> None:
-        self.lanes.put((to, port, lane), QueuedCall(build, self._connector.now_ms() + timeout_ms, on_done))
+        ends_at_ms = self._connector.now_ms() + timeout_ms
+        self.lanes.put((to, port, lane), QueuedCall(build, timeout_ms, ends_at_ms, on_done, on_progress))
 
     def call(self, to: Node, port: Port, method: str, arguments: tuple[Any, ...], timeout_ms: int) -> Pending[Any]:
         ends_at_ms = self._connector.now_ms() + timeout_ms
 
+        def note_progress(moved_bytes: int) -> bool:
+            nonlocal ends_at_ms
+            now_ms = self._connector.now_ms()
+            ends_at_ms = now_ms + timeout_ms
+            RequestProgress.current().note(now_ms)
+            return True
+
         def send() -> Callable[[float | None], Any]:
-            connection, seqid = self._send_on_idle_or_new((to, port), method, arguments, ends_at_ms)
+            connection, seqid = self._send_on_idle_or_new((to, port), method, arguments, ends_at_ms, note_progress)
 
             def receive(timeout_s: float | None) -> Any:
                 left_ms = self._connector.left_ms(ends_at_ms)
                 if timeout_s is not None:
                     left_ms = min(left_ms, int(timeout_s * 1000))
+                    connection.allow_progress_until(monotonic() + timeout_s)
                 try:
-                    result = connection.receive(method, seqid, left_ms)
+                    result = connection.receive(method, seqid, timeout_ms, timeout_ms - left_ms)
                 except RemoteError as error:
                     if error.code == StatusCode.NO_LEADER:
                         connection.close()  # a stopping node sends this once, and then closes the connection
@@ -87,10 +100,11 @@ class PeerTransport:
         return self.lanes.close(timeout_s)
 
     def _send_on_idle_or_new(
-        self, place: Place, method: str, arguments: tuple[Any, ...], ends_at_ms: int
+        self, place: Place, method: str, arguments: tuple[Any, ...], ends_at_ms: int, on_progress: OnProgress
     ) -> tuple[PeerConnection, int]:
         """Send on an idle connection. If it turns out to be closed, nothing was sent, so try another one."""
         while (connection := self._take_idle(place)) is not None:
+            connection.on_progress = on_progress
             try:
                 return connection, connection.send(method, arguments, self._connector.left_ms(ends_at_ms))
             except Unreachable as error:
@@ -101,6 +115,7 @@ class PeerTransport:
         if self._connector.left_ms(ends_at_ms) == 0:
             self._give_back(place, connection)
             raise Unreachable(f"connecting took all the time of the call; {place[0]} was not called")
+        connection.on_progress = on_progress
         return connection, connection.send(method, arguments, self._connector.left_ms(ends_at_ms))
 
     def _take_idle(self, place: Place) -> PeerConnection | None:
@@ -110,6 +125,7 @@ class PeerTransport:
 
     def _give_back(self, place: Place, connection: PeerConnection) -> None:
         """Keep the connection for the next call, and close those that were idle for too long."""
+        connection.allow_progress_until(inf)
         connection.idle_since_ms = now_ms = self._connector.now_ms()
         surplus = []
         with self._guard:

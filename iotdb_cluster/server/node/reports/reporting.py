@@ -320,7 +320,7 @@ def _group_report(member: RaftMember, move_targets: MoveTargets, reachability: R
     is_learner = membership is not None and raft.me not in membership.all_voters
     progress = dict(raft.progress)
     regressed = {peer for peer, seen in progress.items() if seen.has_regressed}
-    diverged = {peer for peer, seen in progress.items() if seen.has_diverged}
+    diverged = {peer for peer, seen in progress.items() if seen.standing.has_diverged}
     return GroupReport(
         header=None if member.group == META_GROUP else NodeId(member.group),
         role="learner" if is_learner else raft.role.value,

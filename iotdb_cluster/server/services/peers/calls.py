@@ -6,7 +6,9 @@ from typing import Any
 
 import structlog
 
+from iotdb_cluster.clock import OnProgress
 from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Message, TimeoutNow
+from iotdb_cluster.cluster.replication.peers import call_timeout_ms
 from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome
 from iotdb_cluster.errors import (
     ChangeRunning,
@@ -54,7 +56,12 @@ class PeerCalls:
         self._find = find
 
     def send_message(
-        self, to: Node, group: GroupId, message: Message, on_done: Callable[[Answer | None], None]
+        self,
+        to: Node,
+        group: GroupId,
+        message: Message,
+        on_done: Callable[[Answer | None], None],
+        on_progress: OnProgress | None = None,
     ) -> None:
         lane = _lane_of(message, group)
 
@@ -68,13 +75,20 @@ class PeerCalls:
             on_done(answer)
 
         call = partial(convert.invocation, message, self._me(), self.header_of(group))
-        self.transport.send(to, _port(group), lane, call, self._settings.raft_call_timeout_ms, done)
+        self.transport.send(to, _port(group), lane, call, call_timeout_ms(message, self._settings), done, on_progress)
 
-    def send_snapshot(self, to: Node, group: GroupId, data: bytes, on_done: Callable[[Exception | None], None]) -> None:
+    def send_snapshot(
+        self,
+        to: Node,
+        group: GroupId,
+        data: bytes,
+        on_done: Callable[[Exception | None], None],
+        on_progress: OnProgress | None = None,
+    ) -> None:
         call = "sendSnapshot", (structs.SendSnapshotRequest(snapshotBytes=data, header=self.header_of(group)),)
         # The result of the call is None.
         self.transport.send(
-            to, _port(group), (Lane.BULK, group), lambda: call, self._settings.snapshot_timeout_ms, on_done
+            to, _port(group), (Lane.BULK, group), lambda: call, self._settings.snapshot_timeout_ms, on_done, on_progress
         )
 
     def report(self, leader: Node, plans: Sequence[bytes]) -> None:

@@ -374,7 +374,9 @@ def test_the_time_of_a_close_is_for_all_lanes_together(monkeypatch: pytest.Monke
     lanes = Lanes(nodes)
     to = Node("10.0.0.9", 1, NodeId(IDENTIFIER), 2)
     for number in range(20):
-        lanes.put((to, Port.DATA, (Lane.APPEND, number)), QueuedCall(lambda: ("x", ()), TIME_MS, lambda _: None))
+        lanes.put(
+            (to, Port.DATA, (Lane.APPEND, number)), QueuedCall(lambda: ("x", ()), TIME_MS, TIME_MS, lambda _: None)
+        )
     nodes.all_asked.wait(10)
     waits_s = []
     join = threading.Thread.join

@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.raft.election import LeaderWatch
 from iotdb_cluster.cluster.raft.follower import Follower
 from iotdb_cluster.cluster.raft.log import RaftLog
 from iotdb_cluster.cluster.raft.messages import Answer, AppendAnswer, AppendRequest, Verdict, VoteRequest
-from iotdb_cluster.cluster.raft.progress import InflightCall, Progress
+from iotdb_cluster.cluster.raft.progress import Flow, InflightAppend, Progress
 from iotdb_cluster.cluster.raft.replication import Leadership
 from iotdb_cluster.cluster.raft.sending import Sender
 from iotdb_cluster.cluster.raft.state import GroupState
@@ -195,8 +195,8 @@ def old_term_is_committed_by_counting(self: Leadership) -> None:
 
 
 @bug(Progress, "take_append", budget=250)
-def late_acknowledgement_counts(self: Progress, message: AppendRequest) -> InflightCall | None:
-    return _take_append(self, message) or InflightCall(message, self.match_index)
+def late_acknowledgement_counts(self: Progress, message: AppendRequest) -> InflightAppend | None:
+    return _take_append(self, message) or InflightAppend(message, self.match_index)
 
 
 _take_append = Progress.take_append
@@ -209,8 +209,8 @@ def learners_are_sent_everything(self: Sender, peer: NodeId) -> LogIndex:
 
 @bug(Progress, "may_append", budget=20)
 def appends_do_not_wait_for_each_other(self: Progress, inflight_max: int) -> bool:
-    may = not (self.is_paused or self.needs_snapshot or self.has_regressed)
-    return may and not (self.is_probing and self.appends)
+    is_free = self.flow is Flow.STREAMING or (self.flow is Flow.PROBING and not self.appends)
+    return is_free and not self.has_regressed
 
 
 # ---- reads ----
@@ -223,7 +223,7 @@ def read_without_confirmation(self: Leadership, round_: int) -> bool:
 
 @bug(Leadership, "_is_confirmed", budget=800)
 def read_confirmed_by_a_round_that_began_before_it(self: Leadership, round_: int) -> bool:
-    who = {peer for peer, progress in self.progress.items() if progress.acked_round >= round_ - 1}
+    who = {peer for peer, progress in self.progress.items() if progress.heartbeats.acked_round >= round_ - 1}
     return self._state.has_quorum(who | {self._state.me})
 
 

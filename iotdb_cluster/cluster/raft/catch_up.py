@@ -1,0 +1,26 @@
+"""Whether a peer keeps up with the leader's log well enough to become a voter."""
+
+from iotdb_cluster.types.identity import LogIndex
+
+
+class CatchUp:
+    """Measures replication in rounds (Raft thesis, "Catching up new servers").
+
+    A round ends when the peer has all that was committed at its beginning. A fast round means caught up.
+    """
+
+    __slots__ = ("_began_at_ms", "_target", "is_complete")
+
+    def __init__(self, now_ms: int) -> None:
+        self.is_complete = False
+        self._target: LogIndex = 0
+        self._began_at_ms = now_ms
+
+    def note(self, match_index: LogIndex, commit_index: LogIndex, now_ms: int, round_ms: int) -> None:
+        is_fast = now_ms - self._began_at_ms <= round_ms
+        if match_index >= self._target:
+            self.is_complete = match_index > 0 and is_fast
+            self._target = commit_index
+            self._began_at_ms = now_ms
+        elif not is_fast:
+            self.is_complete = False

@@ -1,0 +1,65 @@
+"""Whether a leader can trust the log of one peer (docs/internals/consensus.md, "Old copies")."""
+
+from enum import Enum, auto
+
+from iotdb_cluster.types.helpers.frozen import value
+from iotdb_cluster.types.identity import LogIndex
+
+
+class Agreement(Enum):
+    """What a peer has said about the leader's history."""
+
+    UNDISPUTED = auto()
+    REFUSED = auto()
+    """The peer has answered DIVERGED. Which of the two is wrong is open until the other peers are checked again."""
+    DIVERGED = auto()
+    """A majority has accepted the history since then. The peer is told so, and stops."""
+
+
+@value
+class PeerRecord:
+    """What a leader remembers of a peer for its later terms. `acknowledged` counts only committed entries."""
+
+    acknowledged: LogIndex
+    has_regressed: bool
+    has_diverged: bool
+
+
+class Standing:
+    """Keeps the evidence that a peer runs on an old copy of its disk.
+
+    Such a peer can lack entries that it has acknowledged, or have other committed entries, or both. So the two findings
+    are independent. A `LogCheck` tells the peer of them.
+    """
+
+    __slots__ = ("acknowledged_before", "agreement", "has_regressed", "is_checked", "voter_since")
+
+    def __init__(self, voter_since: LogIndex | None) -> None:
+        self.voter_since = voter_since
+        """Index of the membership that made the peer a voter; None for a learner, which may drop its replica."""
+        self.acknowledged_before: LogIndex = 0
+        """What the peer acknowledged in an earlier term, or before it regressed. It must still have these entries."""
+        self.has_regressed = False
+        """The peer has lost acknowledged entries, and counts for no quorum."""
+        self.agreement = Agreement.UNDISPUTED
+        self.is_checked = True
+        """While false, each heartbeat carries a `LogCheck`."""
+
+    @property
+    def has_diverged(self) -> bool:
+        return self.agreement is Agreement.DIVERGED
+
+    @property
+    def may_get_entries(self) -> bool:
+        """This holds for snapshots, too. Either would overwrite the evidence."""
+        return self.is_checked and not self.has_regressed
+
+    @property
+    def may_get_heartbeats(self) -> bool:
+        """A regressed peer gets only those that tell it so."""
+        return not (self.has_regressed and self.is_checked)
+
+    def note_accepted(self) -> None:
+        """The peer has agreed to a `LogCheck`."""
+        self.is_checked = True
+        self.agreement = Agreement.UNDISPUTED
