@@ -1,9 +1,9 @@
 """Rules for the time to live: a rule names a device, or all devices below a path."""
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from iotdb_cluster.errors import PathIllegal
-from iotdb_cluster.types.paths import ROOT, check_database, nodes_of
+from iotdb_cluster.types.paths import ROOT, check_database, is_prefix, nodes_of
 from iotdb_cluster.types.patterns import BELOW, is_wildcard
 from iotdb_cluster.types.precision import LEAST_TIME
 
@@ -27,3 +27,34 @@ def rule_for(device: str, rules: Container[str]) -> str:
 def expired_for(device: str, times: Mapping[str, int]) -> int:
     """The time of the most specific rule for a device, or else the least time."""
     return times.get(rule_for(device, times), LEAST_TIME)
+
+
+def includes(rule: str, other: str) -> bool:
+    """True if all devices of the other rule belong to this one."""
+    above = rule.removesuffix(BELOW)
+    return rule == other or (above != rule and other != above and is_prefix(above, other))
+
+
+def covering_rules(rules: Iterable[str], max_count: int) -> tuple[str, ...]:
+    """At most `max_count` sorted rules that include all devices of these.
+
+    If there are too many, the deepest ones give way to the pattern of their parent, and the largest families go first.
+    """
+    left = _without_included(set(rules))
+    while len(left) > max_count:
+        paths = {rule: nodes_of(rule.removesuffix(BELOW)) for rule in left}
+        depth = max(map(len, paths.values()))
+        families: dict[str, list[str]] = {}
+        for rule, nodes in paths.items():
+            if len(nodes) == depth:
+                families.setdefault(".".join(nodes[:-1]) + BELOW, []).append(rule)
+        for parent in sorted(families, key=lambda parent: (-len(families[parent]), parent)):
+            if len(left) > max_count:
+                left.difference_update(families[parent])
+                left.add(parent)
+    return tuple(sorted(left))
+
+
+def _without_included(rules: set[str]) -> set[str]:
+    patterns = {rule for rule in rules if rule.endswith(BELOW)}
+    return {rule for rule in rules if not rule_for(rule.removesuffix(BELOW), patterns)}

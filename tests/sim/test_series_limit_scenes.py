@@ -7,11 +7,11 @@ import pytest
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
 from iotdb_cluster.errors import RequestError
-from iotdb_cluster.types.formats import FORMAT_7
+from iotdb_cluster.types.formats import FORMAT_7, FORMAT_8
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
 from tests.sim.cluster.followers import Followers
-from tests.sim.cluster.query_scene import FINE, FINE_MS, QueryScene
+from tests.sim.cluster.query_scene import COARSE, COARSE_MS, FINE, FINE_MS, QueryScene
 from tests.sim.cluster.two_sites import TARGET, Site, TwoSites
 
 pytestmark = pytest.mark.slow
@@ -110,6 +110,73 @@ def test_a_continuous_query_says_that_it_meets_the_limit_and_catches_up_afterwar
     scene.until(lambda: not scene.problems(), 600_000)
     assert scene.sums("a", FINE_MS) == scene.points("root.fine.a")
     assert [] == scene.rows("SHOW CQ LOSSES")
+
+
+def with_refused_target(nodes=1, **settings):
+    """The target of `old` exists. That of `new` comes after the limit. Both have points for ten minutes."""
+    scene = QueryScene(nodes, series_memory_limit_mb=1, **settings)
+    for device in ("old", "new"):
+        scene.sql(f"CREATE TIMESERIES root.raw.{device}.s DOUBLE")
+    scene.write("old", [scene.start])
+    scene.sql(FINE)
+    scene.come_to_rest()
+    fill(scene)
+    for device in ("old", "new"):
+        scene.write(device, range(scene.start + FINE_MS, scene.start + 60 * FINE_MS, 5_000))
+    scene.come_to_rest()
+    return scene
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_a_refused_target_holds_up_neither_the_results_nor_the_expiry_of_other_devices(nodes):
+    scene = with_refused_target(nodes)
+    assert scene.sums("old", FINE_MS) == scene.points("root.fine.old")
+    assert ["query_failing"] == scene.problems()
+    assert "root.raw.new.s wait for room" in str(scene.nodes[0].node.report().continuous_queries)
+
+    scene.sql("SET TTL TO root.raw 60000")
+    scene.come_to_rest()
+    assert ({}, scene.written["new"]) == (scene.points("root.raw.old"), scene.points("root.raw.new"))
+
+    scene.sql("DROP DATABASE root.notes")
+    scene.until(lambda: not scene.problems(), 120_000)
+    scene.come_to_rest()
+    assert scene.sums("new", FINE_MS) == scene.points("root.fine.new")
+    assert ({}, []) == (scene.points("root.raw.new"), scene.rows("SHOW CQ LOSSES"))
+
+
+def test_if_expiry_cannot_wait_only_the_refused_device_loses_results():
+    scene = with_refused_target(ttl_max_wait_s=0)
+    scene.sql("SET TTL TO root.raw 60000")
+    scene.come_to_rest()
+    assert scene.sums("old", FINE_MS) == scene.points("root.fine.old")
+    assert [("root.raw.new", scene.start + FINE_MS)] == [(loss.detail, loss.first) for loss in scene.queries.losses]
+    scene.until(lambda: scene.problems() == ["query_results_lost"], 120_000)
+
+
+def test_the_wait_ends_when_the_sources_of_the_refused_targets_are_deleted():
+    scene = with_refused_target()
+    scene.sql("DELETE TIMESERIES root.raw.new.s")
+    scene.until(lambda: not scene.problems(), 120_000)
+
+
+def test_a_later_tier_gets_the_waiting_results_even_if_they_are_older_than_their_own_time_to_live():
+    scene = with_refused_target()
+    scene.sql(COARSE)
+    scene.sql("SET TTL TO root.fine 120000")
+    scene.come_to_rest()
+    scene.sql("DROP DATABASE root.notes")
+    scene.until(lambda: not scene.problems(), 120_000)
+    scene.come_to_rest()
+    for device in ("old", "new"):
+        assert scene.sums(device, COARSE_MS) == scene.points(f"root.coarse.{device}")
+    assert [] == scene.rows("SHOW CQ LOSSES")
+
+
+def test_before_format_9_a_refused_target_keeps_all_windows_pending():
+    scene = with_refused_target(3, old_format=FORMAT_8)
+    (query,) = scene.queries.queries
+    assert (None, True) == (query.waiting, query.first_pending <= scene.start + FINE_MS)
 
 
 def test_a_pipe_says_that_its_centre_meets_the_limit_and_sends_everything_afterwards():

@@ -47,6 +47,7 @@ CONTINUOUS_QUERIES_SECTION = "continuous queries"
 QUERY_UPKEEP_SECTION = "continuous query upkeep"
 EXPIRY_PAUSES_SECTION = "expiry pauses"
 DEFERRED_WINDOWS_SECTION = "deferred windows"
+WAITING_RESULTS_SECTION = "waiting results"
 PLACEMENT_SECTION = "placement"
 GENERATIONS_SECTION = "generations"
 UNKNOWN_DATABASES_SECTION = "unknown databases"
@@ -99,6 +100,7 @@ def encode_state(state: MetaState) -> bytes:
         QUERY_UPKEEP_SECTION: state.continuous_queries.encode_upkeep(),
         EXPIRY_PAUSES_SECTION: state.continuous_queries.encode_pauses(),
         DEFERRED_WINDOWS_SECTION: state.continuous_queries.encode_deferrals(),
+        WAITING_RESULTS_SECTION: state.continuous_queries.encode_waiting(),
         PLACEMENT_SECTION: state.placement != Placement() and encode_placement(state.slot_map, state.placement),
         GENERATIONS_SECTION: state.generations != Generations() and state.generations.encode(),
         JOBS_SECTION: bool(state.jobs.jobs) and state.jobs.encode(),
@@ -161,6 +163,8 @@ def _with_section(state: MetaState, name: str, data: bytes) -> MetaState:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_pauses, name, data))
     if name == DEFERRED_WINDOWS_SECTION:
         return replace(state, continuous_queries=read_all(state.continuous_queries.with_deferrals, name, data))
+    if name == WAITING_RESULTS_SECTION:
+        return replace(state, continuous_queries=read_all(state.continuous_queries.with_waiting, name, data))
     if name == PLACEMENT_SECTION and state.roster is not None:
         table, placement = read_all(partial(read_placement, table=state.roster.table), name, data)
         return replace(state, roster=replace(state.roster, table=table), placement=placement)

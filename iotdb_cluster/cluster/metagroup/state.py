@@ -384,6 +384,8 @@ class MetaState:
             case ContinuousQueryDropped():
                 return replace(self, continuous_queries=self.continuous_queries.after(change))
             case ContinuousQueryAdvanced():
+                if change.waiting is not None:
+                    self.require(Feature.WAITING_RESULTS)
                 if change.deferred_from != NOTHING_DEFERRED:
                     self.require(Feature.DEFERRED_WINDOWS)
                 if change.notes is not None:

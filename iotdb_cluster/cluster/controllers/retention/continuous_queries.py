@@ -7,6 +7,7 @@ The agreed time of the cluster decides which windows are due, never the clock of
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from typing import NamedTuple
 from zoneinfo import ZoneInfoNotFoundError
 
@@ -26,6 +27,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     PointsChanged,
     RunNotes,
 )
+from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults, joined_waiting
 from iotdb_cluster.cluster.metagroup.member import continuous_query_plan
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.context import Context
@@ -48,6 +50,12 @@ CHECK_MS = 1_000
 GRACE_MS = 2 * CHECK_MS
 """A due window waits for the reports of its points. Otherwise they would cause a second computation."""
 
+ROOM_RETRY_MS = 10_000
+"""The least pause between two attempts to store results that wait for room."""
+
+ROOM_RETRY_SHARE = 20
+"""Such attempts run for at most one part in so many of the time."""
+
 _LOST_BEFORE_FORMAT_5 = "windows have no result, or an outdated one, because they begin before the expiry by a TTL"
 
 
@@ -59,6 +67,10 @@ class RunResult(NamedTuple):
     """From this time on, the run has left out the results of empty windows, which may not have ended."""
     trusted_until: int = ALL_TIMES.first
     """The windows that begin before this time have ended. Points of the sources may confirm more than the clock."""
+    refused: WaitingResults | None = None
+    """The results of this run for which the limit on series had no room."""
+    has_found_room: bool = False
+    """True if the run has created a target for a device whose results were waiting."""
 
 
 _NO_RUN = RunResult(0)
@@ -68,7 +80,11 @@ Compute = Callable[[ContinuousQuery, range], Awaitable[RunResult]]
 
 
 class ContinuousQueryController:
-    """`run_retention` drives `run`."""
+    """Decides which step each continuous query takes next, and enters its outcome into the meta log.
+
+    `compute` does the reading and writing. A query takes one step in each round: it adopts newer rules of its time
+    zone, or tries the results that wait for room, or computes its oldest pending windows. `run_retention` drives `run`.
+    """
 
     def __init__(
         self,
@@ -88,6 +104,8 @@ class ContinuousQueryController:
         self._expiry_rounds = expiry_rounds
         self._compute = compute
         self._look_at_ms = 0
+        self._retry_at_ms: dict[str, int] = {}
+        """For each query with waiting results, when it tries them next."""
 
     @property
     def due_in_ms(self) -> int:
@@ -159,7 +177,7 @@ class ContinuousQueryController:
         if supports(self._cluster.state.format, Feature.RECORDED_ZONES) and has_older_rules(query):
             return await self._adopt_rules(query)
         try:
-            step = await self._compute_oldest(query)
+            step = await (self._retry_waiting(query) if self._is_retry_due(query) else self._compute_oldest(query))
         except Fault:
             raise
         except Exception as failure:  # noqa: BLE001 - it is logged, and recorded as the error of the query
@@ -191,9 +209,40 @@ class ContinuousQueryController:
         """Propose a step, unless it changes nothing. True after progress."""
         has_progress = query.backlog.after_step(step.until, takes=step.takes).taken != query.backlog.taken
         has_news = step.error != query.error or step.deferred_from != query.deferred_from
-        if has_progress or has_news or (step.takes and query.backlog.waiting):
+        has_news |= step.waiting != query.waiting
+        has_gaps = step.notes is not None and bool(step.notes.gaps)
+        if has_progress or has_news or has_gaps or (step.takes and query.backlog.waiting):
             await self._group_client.one(META_GROUP, continuous_query_plan(step), self._context.write_deadline())
         return has_progress
+
+    def _is_retry_due(self, query: ContinuousQuery) -> bool:
+        if query.waiting is None:
+            self._retry_at_ms.pop(query.name, None)
+            return False
+        now_ms = self._context.clock.now_ms()
+        return now_ms >= self._retry_at_ms.setdefault(query.name, now_ms + ROOM_RETRY_MS)
+
+    async def _retry_waiting(self, query: ContinuousQuery) -> ContinuousQueryAdvanced:
+        """Compute the first windows with waiting results again. The backlog stays as it is, so it holds no device."""
+        assert query.waiting is not None, "only a query with waiting results retries them"
+        clock = self._context.clock
+        schedule = statement_of(query, self._cluster.state.precision).schedule
+        end = schedule.window_at(query.never_computed_from)
+        windows = range(schedule.window_at(query.waiting.first), end)
+        begun_ms = clock.now_ms()
+        try:
+            result = await self._compute(query, windows) if windows else RunResult(end, query.error)
+        finally:
+            pause_ms = max(ROOM_RETRY_MS, ROOM_RETRY_SHARE * (clock.now_ms() - begun_ms))
+            self._retry_at_ms[query.name] = clock.now_ms() + pause_ms
+        if result.refused is None:
+            self._retry_at_ms[query.name] = clock.now_ms()
+        if not result.has_found_room:
+            # No result waits before the first one that was refused again. Its sources may have been deleted.
+            first = schedule.start_of(result.next_window) if result.refused is None else result.refused.first
+            is_done = result.refused is None and result.next_window >= end
+            query = query._replace(waiting=None if is_done else replace(query.waiting, first=first))
+        return self._step(query, ALL_TIMES.first, result.warning, result, takes=False)
 
     async def _compute_oldest(self, query: ContinuousQuery) -> ContinuousQueryAdvanced:
         precision, taken = self._cluster.state.precision, query.backlog.taken
@@ -232,9 +281,15 @@ class ContinuousQueryController:
             return ContinuousQueryAdvanced(*query.step, until, takes, error)
         now = state.precision.from_ns(self._agreed_clock.estimate_ns())
         released, still_deferred_from = self._release(query, result.trusted_until)
+        waiting = query.waiting
+        if waiting is not None and result.has_found_room:
+            # The new target needs all its earlier results. The runs for these find out which devices still wait.
+            released.append(Span(waiting.first, max(waiting.first, query.never_computed_from - 1)))
+            waiting = None
         notes = notes._replace(time=now, gaps=(*notes.gaps, *released))
         deferred_from = min(still_deferred_from, result.deferred_from)
-        return ContinuousQueryAdvanced(*query.step, until, takes, error, notes, deferred_from)
+        waiting = joined_waiting(waiting, result.refused)
+        return ContinuousQueryAdvanced(*query.step, until, takes, error, notes, deferred_from, waiting)
 
     def _release(self, query: ContinuousQuery, trusted_until: int) -> tuple[list[Span], int]:
         """Find the deferred windows that have certainly ended by now. Returns them, and the start of the others."""

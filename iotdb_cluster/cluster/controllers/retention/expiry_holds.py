@@ -1,6 +1,7 @@
 """Decides how far a database may expire while continuous queries or pipes have yet to read its points."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from iotdb_cluster.cluster.controllers.retention.expiry import expiry_in, expiry_of
 from iotdb_cluster.cluster.controllers.retention.pending_windows import PendingWindows
@@ -13,7 +14,7 @@ from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.paths import is_prefix, nodes_of
 from iotdb_cluster.types.patterns import ANY_NODES, BELOW, is_wildcard
 from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
-from iotdb_cluster.types.ttl_rules import expired_for
+from iotdb_cluster.types.ttl_rules import expired_for, includes
 
 _ROUNDS_COUNTED = 3
 """If two rounds are more than so many intervals apart, the cluster was down for the rest of that time."""
@@ -21,11 +22,24 @@ _LEAST_INTERVAL_MS = 1_000
 """The thread that runs the rounds does not look more often, whatever `ttl_check_interval_ms` is."""
 
 
+class _Hold(NamedTuple):
+    """A query has yet to read the points of some devices."""
+
+    query: ContinuousQuery
+    rules: Sequence[str]
+    """The devices, as rules within the database."""
+    needed_from: int
+    """If a point from this time on expires, a result is lost."""
+    held_from: int
+    """It may be earlier, to keep the readings that `increase` bridges from. Their end is no loss by itself."""
+
+
 class ExpiryHolds:
     """The expiry of one guarded database, by one state of the meta group and one time.
 
-    A query holds the points of the devices that it reads, from its first pending window on. A pipe holds those of all
-    devices, from its first pending time on, and all points of a device with a series that it leaves out.
+    A query holds the points of the devices that it reads, from its first pending window on. If some of its results wait
+    for room, it also holds their devices, from the first such result on. A pipe holds the points of all devices, from
+    its first pending time on, and all points of a device with a series that it leaves out.
     """
 
     def __init__(self, state: MetaState, database: str, time_ns: int) -> None:
@@ -38,15 +52,12 @@ class ExpiryHolds:
         self._pipes = state.pipes.readers_of(database)
         self._rules = {query.name: sorted(set(_rules_read_by(query, database))) for query in self._readers}
         self._by_ttl = expiry_in(database, expiry_of(state, time_ns))
-        self._needed = {
-            query.name: max(LEAST_TIME + 1, self._pending.needed_from(query) - self._pending.extra_hold(query))
-            for query in self._readers
-        }
+        self._holds = [hold for query in self._readers for hold in self._holds_of(query)]
 
     @property
     def is_held(self) -> bool:
         """True if a query has yet to read points that have expired."""
-        return bool(self._holders(self._needed))
+        return bool(self._holders(self._holds))
 
     @property
     def holding_pipes(self) -> list[str]:
@@ -59,17 +70,17 @@ class ExpiryHolds:
 
         That is the end of the last window that the deletion reaches, and of the lines that begin in it.
         """
-        allowed = self._allowed(self._needed, None)
+        allowed = self._allowed(self._holds, None)
         ends = list(allowed.values()) if self._pipes else [LEAST_TIME]
         for query in self._readers:
-            cut, schedule = self._latest_of(query, allowed), self._pending.schedule_of(query)
+            cut, schedule = _latest_of(self._rules[query.name], allowed), self._pending.schedule_of(query)
             if cut != LEAST_TIME and (reached := cut + query.reach.max_gap) >= schedule.boundary:
                 ends.append(schedule.end_of(schedule.window_at(reached)) - 1 + query.reach.line_gap)
         return max(ends)
 
     def shortest_ttl_of(self, query: ContinuousQuery) -> int | None:
         """The shortest time to live of the devices that a query reads, in the unit of times. None if they have none."""
-        expired = self._latest_of(query, self._by_ttl)
+        expired = _latest_of(self._rules[query.name], self._by_ttl)
         return None if expired == LEAST_TIME else self._now - expired - 1
 
     def step(
@@ -81,20 +92,19 @@ class ExpiryHolds:
         That limit is for queries. A station may be cut off for months, so only a low disk ends the wait for a pipe.
         """
         max_wait_s = 0 if is_disk_low else max_wait_s
-        # Changes that are not reported yet may be at any time.
-        needed = self._needed if knows_changes else dict.fromkeys(self._needed, LEAST_TIME + 1)
+        holds = self._holds if knows_changes else list(map(self._hold_of_all_times, self._readers))
         since = self._guard.since if self._guard.waits_for else self._now
-        pause = self._pause(needed, interval_ms) if max_wait_s else WaitPause()
+        pause = self._pause(holds, interval_ms) if max_wait_s else WaitPause()
         max_wait = max_wait_s * self._state.precision.per_second + pause.length
-        allowed = self._allowed(needed, max_wait if self._now - since >= max_wait else None)
+        allowed = self._allowed(holds, max_wait if self._now - since >= max_wait else None)
         pipe_wait = PipeWait.LASTS
         if self._pipes and is_disk_low:
             pipe_wait = PipeWait.ENDS if knows_changes else PipeWait.ENDS_WITHOUT_REPORT
         else:
             allowed = self._until_unsent(allowed, self._pipes, knows_changes=knows_changes)
-        cuts = {query.name: self._latest_of(query, allowed) for query in self._readers}
-        losses = self._losses(cuts, knows_changes=knows_changes)
-        waits_for = tuple(self._holders(needed)) if max_wait else ()
+        cuts = {query.name: _latest_of(self._rules[query.name], allowed) for query in self._readers}
+        losses = self._losses(holds, allowed)
+        waits_for = tuple(dict.fromkeys(hold.query.name for hold in self._holders(holds))) if max_wait else ()
         guard = GuardedExpiry(self._database, tuple(sorted(allowed.items())))
         if waits_for:
             guard = guard._replace(waits_for=waits_for, since=since, pause=pause)
@@ -107,15 +117,29 @@ class ExpiryHolds:
         guard = GuardedExpiry(self._database, tuple(sorted(self._by_ttl.items())))
         return ExpiryAllowed(guard, self._state.expiry_basis(self._database))
 
-    def _losses(self, cuts: Mapping[str, int], *, knows_changes: bool) -> Iterator[Loss]:
-        """The end of an extra hold is no loss by itself. A run reports each reading that it misses."""
-        for query in self._readers:
-            needed = self._pending.needed_from(query) if knows_changes else LEAST_TIME + 1
-            if needed <= cuts[query.name]:
-                reached = min(GREATEST_TIME, cuts[query.name] + query.reach.longest_gap)
-                yield Loss(query.name, LossCause.EXPIRED_UNREAD, self._database, needed, reached)
+    def _holds_of(self, query: ContinuousQuery) -> Iterator[_Hold]:
+        needed_from = self._pending.needed_from(query)
+        held_from = max(LEAST_TIME + 1, needed_from - self._pending.extra_hold(query))
+        yield _Hold(query, self._rules[query.name], needed_from, held_from)
+        if query.waiting and (rules := _rules_within(query.waiting.devices, self._database)):
+            # A target that does not exist has no earlier results, so its `increase` has nothing to bridge from.
+            needed_from = self._pending.needed_by_waiting_from(query)
+            yield _Hold(query, rules, needed_from, needed_from)
 
-    def _pause(self, needed: Mapping[str, int], interval_ms: int) -> WaitPause:
+    def _hold_of_all_times(self, query: ContinuousQuery) -> _Hold:
+        """Changes that are not reported yet may be at any time."""
+        return _Hold(query, self._rules[query.name], LEAST_TIME + 1, LEAST_TIME + 1)
+
+    def _losses(self, holds: Sequence[_Hold], allowed: Mapping[str, int]) -> Iterator[Loss]:
+        for query, rules, needed_from, _ in holds:
+            cut = _latest_of(rules, allowed)
+            if needed_from <= cut:
+                is_of_some_devices = rules != self._rules[query.name] and len(rules) == 1
+                detail = rules[0] if is_of_some_devices else self._database
+                reached = min(GREATEST_TIME, cut + query.reach.longest_gap)
+                yield Loss(query.name, LossCause.EXPIRED_UNREAD, detail, needed_from, reached)
+
+    def _pause(self, holds: Sequence[_Hold], interval_ms: int) -> WaitPause:
         """The pause of the wait, after this round. No query could read the points while the cluster was down."""
         if not supports(self._state.format, Feature.EXPIRY_PAUSES):
             return WaitPause()
@@ -124,19 +148,20 @@ class ExpiryHolds:
             counted = _ROUNDS_COUNTED * max(interval_ms, _LEAST_INTERVAL_MS) * self._state.precision.per_ms
             length += max(0, self._now - last_round - counted)
         # A wait may last for ever, with changing points. A pause matters only until its points have been read.
-        overdue = [self._latest_of(query, self._by_ttl) - needed[query.name] + 1 for query in self._readers]
+        overdue = [_latest_of(hold.rules, self._by_ttl) - hold.held_from + 1 for hold in holds]
         return WaitPause(self._now, min(length, max([0, *overdue])))
 
-    def _holders(self, needed: Mapping[str, int]) -> list[str]:
-        return [query.name for query in self._readers if needed[query.name] <= self._latest_of(query, self._by_ttl)]
+    def _holders(self, holds: Sequence[_Hold]) -> list[_Hold]:
+        """The holds on points that have expired."""
+        return [hold for hold in holds if hold.held_from <= _latest_of(hold.rules, self._by_ttl)]
 
-    def _allowed(self, needed: Mapping[str, int], max_wait: int | None) -> dict[str, int]:
+    def _allowed(self, holds: Sequence[_Hold], max_wait: int | None) -> dict[str, int]:
         """The last time that may be deleted, by device or pattern."""
-        holds = [(rule, needed[name] - 1) for name in self._holders(needed) for rule in self._rules[name]]
+        limits = [(rule, hold.held_from - 1) for hold in self._holders(holds) for rule in hold.rules]
         allowed: dict[str, int] = {}
-        for rule in {*self._by_ttl, *(rule for rule, _ in holds)}:
+        for rule in {*self._by_ttl, *(rule for rule, _ in limits)}:
             by_ttl = expired_for(rule, self._by_ttl)
-            time = min([by_ttl, *(time for held, time in holds if _includes(held, rule))])
+            time = min([by_ttl, *(time for held, time in limits if includes(held, rule))])
             allowed[rule] = time if max_wait is None else max(time, by_ttl - max_wait)
         return allowed
 
@@ -158,12 +183,6 @@ class ExpiryHolds:
             if time != expired_for(rule, held):
                 held[rule] = time
         return held
-
-    def _latest_of(self, query: ContinuousQuery, times: Mapping[str, int]) -> int:
-        """The latest of the times of the devices that a query reads."""
-        own = self._rules[query.name]
-        within = [time for rule, time in times.items() if any(_includes(each, rule) for each in own)]
-        return max([LEAST_TIME, *within, *(expired_for(rule, times) for rule in own)])
 
     def _seen(self, cuts: Mapping[str, int]) -> tuple[SeenQuery, ...]:
         """The queries on whose progress the step relies."""
@@ -198,7 +217,13 @@ def _rules_read_by(query: ContinuousQuery, database: str) -> Iterator[str]:
             yield from (database, database + BELOW)
 
 
-def _includes(rule: str, other: str) -> bool:
-    """True if all devices of the other rule belong to this one."""
-    above = rule.removesuffix(BELOW)
-    return rule == other or (above != rule and other != above and is_prefix(above, other))
+def _rules_within(rules: Sequence[str], database: str) -> list[str]:
+    if any(includes(rule, database) and rule != database for rule in rules):
+        return [database, database + BELOW]
+    return [rule for rule in rules if is_prefix(database, rule)]
+
+
+def _latest_of(rules: Sequence[str], times: Mapping[str, int]) -> int:
+    """The latest of the times of the devices of some rules."""
+    within = [time for other, time in times.items() if any(includes(rule, other) for rule in rules)]
+    return max([LEAST_TIME, *within, *(expired_for(rule, times) for rule in rules)])

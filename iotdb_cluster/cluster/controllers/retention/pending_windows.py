@@ -67,6 +67,11 @@ class PendingWindows:
         """The time from which on the query still needs the points of its sources."""
         return first_needed(query, self.schedule_of(query), self._first_window(query, only_due=False))
 
+    def needed_by_waiting_from(self, query: ContinuousQuery) -> int:
+        """As `needed_from`, for the sources whose results wait for room."""
+        schedule = self.schedule_of(query)
+        return first_needed(query, schedule, schedule.window_at(query.waiting_from))
+
     def extra_hold(self, query: ContinuousQuery) -> int:
         """For how long before `needed_from` the query holds the readings that `increase` bridges from.
 
@@ -80,8 +85,9 @@ class PendingWindows:
         schedule = self.schedule_of(query)
         # Windows that were computed while the clock was ahead do not count, because their points are yet to come.
         window = min(self._first_window(query, only_due=True), schedule.due(self._now))
-        deferred_from = min(each.deferred_from for each in (query, *self._queries.upstream_of(query)))
-        return schedule.start_of(min(window, schedule.window_at(min(deferred_from, self._now))))
+        chain = (query, *self._queries.upstream_of(query))
+        postponed_from = min(min(each.deferred_from, each.waiting_from) for each in chain)
+        return schedule.start_of(min(window, schedule.window_at(min(postponed_from, self._now))))
 
     def is_behind(self, query: ContinuousQuery) -> bool:
         """True if a window that is due is still to be computed."""
@@ -114,6 +120,8 @@ class PendingWindows:
             for feeder in self._queries.feeders_of(query):
                 if not only_due or self.is_behind(feeder):
                     window = self._first_window(feeder, only_due=only_due)
+                    if feeder.waiting and not only_due:
+                        window = min(window, self.schedule_of(feeder).window_at(feeder.waiting.first))
                     next_result = first_changed(feeder, self.schedule_of(feeder), window)
                     first = min(first, next_result - query.look_back)
             self._firsts[key] = self.schedule_of(query).window_at(first)

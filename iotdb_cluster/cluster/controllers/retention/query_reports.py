@@ -39,7 +39,9 @@ def error_of(state: MetaState, query: ContinuousQuery) -> str:
         has_namesake = state.accounts.user(query.user) is not None
         fate = "is not the present user of that name" if has_namesake else "was dropped"
         return f"its creator {query.user} {fate}: take it over with ALTER CQ {query.name} OWNER TO CURRENT_USER"
-    return query.error
+    if query.error or query.waiting is None:
+        return query.error
+    return query.waiting.reason
 
 
 def reason_of(loss: Loss) -> str:

@@ -28,8 +28,10 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import (
     ZoneRulesAdopted,
 )
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, joined_losses, read_losses
+from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingQuery
 from iotdb_cluster.errors import ChangeRunning, MalformedInput, MetadataRefused, NoSuchRollup, RollupExists
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, each, i64, text
+from iotdb_cluster.protocol.payloads.records import encode_record, read_record
 from iotdb_cluster.types.backlog import ALL_TIMES
 from iotdb_cluster.types.paths import is_prefix
 from iotdb_cluster.types.patterns import BELOW, overlap
@@ -209,7 +211,9 @@ class ContinuousQueries:
                 taken_at=notes.time if step.takes else upkeep.taken_at,
             )
         backlog = backlog.after_step(step.until, takes=step.takes)
-        query = query._replace(backlog=backlog, error=step.error, upkeep=upkeep, deferred_from=step.deferred_from)
+        query = query._replace(
+            backlog=backlog, error=step.error, upkeep=upkeep, deferred_from=step.deferred_from, waiting=step.waiting
+        )
         after = self._with([query])
         return after if notes is None else after._with_losses(notes.losses)
 
@@ -319,6 +323,15 @@ class ContinuousQueries:
         if len(times) != len(self.queries):
             raise MalformedInput(f"the deferrals of {len(times)} continuous queries, but there are {len(self.queries)}")
         return self._with(query._replace(deferred_from=time) for query, time in zip(self.queries, times, strict=True))
+
+    def encode_waiting(self) -> bytes:
+        """A section of format 9, which follows that of format 4. Empty if there is nothing to store."""
+        records = [WaitingQuery(query.name, query.waiting) for query in self.queries if query.waiting]
+        return each(records, encode_record) if records else b""
+
+    def with_waiting(self, reader: PayloadReader) -> "ContinuousQueries":
+        by_name = {record.name: record.waiting for record in reader.each(lambda: read_record(WaitingQuery, reader), 1)}
+        return self._with(query._replace(waiting=by_name.get(query.name)) for query in self.queries)
 
 
 def latest_expiry(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:

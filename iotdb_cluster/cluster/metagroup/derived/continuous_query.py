@@ -3,6 +3,7 @@
 from itertools import pairwise
 from typing import NamedTuple
 
+from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_backlog, read_backlog
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
@@ -125,11 +126,18 @@ class ContinuousQuery(NamedTuple):
     """The rules of `time_zone` for all its windows. None for a fixed offset, and before `Feature.RECORDED_ZONES`."""
     deferred_from: int = NOTHING_DEFERRED
     """From this time on, empty windows may lack their results. It needs `Feature.DEFERRED_WINDOWS`."""
+    waiting: WaitingResults | None = None
+    """It needs `Feature.WAITING_RESULTS`."""
 
     @property
     def first_pending(self) -> int:
         """The earliest time that the query has yet to look at."""
         return min(span.first for span in (*self.backlog.taken, *self.backlog.waiting))
+
+    @property
+    def waiting_from(self) -> int:
+        """The earliest time at which a result may wait for room for its series."""
+        return ALL_TIMES.last if self.waiting is None else self.waiting.first
 
     @property
     def never_computed_from(self) -> int:
@@ -158,7 +166,7 @@ class ContinuousQuery(NamedTuple):
         return overlap(self.writes, other.reads)
 
     def encode(self) -> bytes:
-        """The layout of format 4, without `upkeep` and `deferred_from`. Rules and a reach are stored if they exist."""
+        """The layout of format 4, with rules and a reach if they exist. The other later fields are left out."""
         head = text(self.name) + text(self.statement) + text(self.user) + blob(self.identity) + text(self.time_zone)
         rules = b"" if self.rules is None else i64(_WITH_RULES) + encode_rules(self.rules)
         times = i64(self.created) + rules + self.reach.encode() + i64(self.look_back)

@@ -15,10 +15,12 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_query import (
     read_rules,
 )
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, read_losses
+from iotdb_cluster.cluster.metagroup.derived.waiting_results import WaitingResults
 from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.protocol.payloads.backlogs import encode_spans, read_spans
 from iotdb_cluster.protocol.payloads.plans import encode_path_times, read_path_times
 from iotdb_cluster.protocol.payloads.reader import PayloadReader, blob, each, i64, text
+from iotdb_cluster.protocol.payloads.records import encode_record, read_record
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.dates.clock_changes import RecordedRules
 
@@ -32,6 +34,8 @@ _EXPIRY_ALLOWED_WITH_PAUSE = b"\x19"
 """It needs `Feature.EXPIRY_PAUSES`."""
 _ADVANCED_WITH_DEFERRAL = b"\x1a"
 """It needs `Feature.DEFERRED_WINDOWS`."""
+_ADVANCED_WITH_WAITING = b"\x1b"
+"""It needs `Feature.WAITING_RESULTS`."""
 _ZONE_RULES_ADOPTED = b"\x1f"
 """It needs `Feature.RECORDED_ZONES`."""
 
@@ -143,12 +147,17 @@ class ContinuousQueryAdvanced(NamedTuple):
     notes: RunNotes | None = None
     deferred_from: int = NOTHING_DEFERRED
     """It replaces that of the query."""
+    waiting: WaitingResults | None = None
+    """It replaces that of the query, too."""
 
     def encode(self) -> bytes:
         numbers = i64(self.created) + i64(self.round) + i64(self.until)
         body = text(self.name) + numbers + bytes((self.takes,)) + text(self.error)
         if self.notes is None:
             return _ADVANCED + body
+        if self.waiting is not None:
+            later_fields = i64(self.deferred_from) + encode_record(self.waiting)
+            return _ADVANCED_WITH_WAITING + body + self.notes.encode() + later_fields
         if self.deferred_from == NOTHING_DEFERRED:
             return _ADVANCED_WITH_NOTES + body + self.notes.encode()
         return _ADVANCED_WITH_DEFERRAL + body + self.notes.encode() + i64(self.deferred_from)
@@ -164,6 +173,10 @@ class ContinuousQueryAdvanced(NamedTuple):
     @classmethod
     def read_with_deferral(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
         return cls.read_with_notes(reader)._replace(deferred_from=reader.i64())
+
+    @classmethod
+    def read_with_waiting(cls, reader: PayloadReader) -> "ContinuousQueryAdvanced":
+        return cls.read_with_deferral(reader)._replace(waiting=read_record(WaitingResults, reader))
 
 
 class ZoneRulesAdopted(NamedTuple):
@@ -278,6 +291,7 @@ _READERS: dict[bytes, Callable[[PayloadReader], ContinuousQueryStep]] = {
     _EXPIRY_ALLOWED: ExpiryAllowed.read,
     _EXPIRY_ALLOWED_WITH_PAUSE: ExpiryAllowed.read_with_pause,
     _ADVANCED_WITH_DEFERRAL: ContinuousQueryAdvanced.read_with_deferral,
+    _ADVANCED_WITH_WAITING: ContinuousQueryAdvanced.read_with_waiting,
     _ZONE_RULES_ADOPTED: ZoneRulesAdopted.read,
 }
 

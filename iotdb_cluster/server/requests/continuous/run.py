@@ -99,7 +99,15 @@ class ContinuousQueryRun:
             raise ExpressionRefused(targets.describe_left_out())
         await self._update_tags(copies, targets.known)
         notes = await update.notes(copies, self._schedule.start_of(pending.start))
-        return RunResult(windows.stop, targets.describe_left_out(), notes, empty.deferred_from, empty.trusted_until)
+        return RunResult(
+            next_window=windows.stop,
+            warning=targets.describe_left_out(),
+            notes=notes,
+            deferred_from=empty.deferred_from,
+            trusted_until=empty.trusted_until,
+            refused=update.refused.record(),
+            has_found_room=update.refused.has_found_room(targets.left_out),
+        )
 
     async def _widen(self, changes: Sequence[TypeChange]) -> None:
         """Raises `TypeChanged` if a target was widened. One with a result that would be rounded stays left out."""

@@ -10,7 +10,7 @@ from iotdb_cluster.cluster.metagroup.derived.continuous_queries import REOPENED_
 from iotdb_cluster.cluster.metagroup.derived.continuous_query import EVERY_DEVICE, ContinuousQuery, Reopened
 from iotdb_cluster.cluster.metagroup.derived.continuous_query_steps import RunNotes
 from iotdb_cluster.cluster.metagroup.derived.losses import Loss, LossCause
-from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, ValueRefused
+from iotdb_cluster.errors import NoLeader, RequestError, StatusCode, TooManySeries, ValueRefused
 from iotdb_cluster.server.query.functions.aggregates import AGGREGATES
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.node_parts import NodeParts
@@ -20,15 +20,17 @@ from iotdb_cluster.server.requests.continuous.empty_windows import EmptyWindows
 from iotdb_cluster.server.requests.continuous.expiry import RunExpiry
 from iotdb_cluster.server.requests.continuous.reach import Neighbours
 from iotdb_cluster.server.requests.continuous.reads import WindowReader, points_by_target
+from iotdb_cluster.server.requests.continuous.refused_results import RefusedResults
 from iotdb_cluster.server.requests.continuous.results import NO_POINTS, NO_TIMES, Decision, Expiry, ResultRules, Target
 from iotdb_cluster.server.requests.continuous.targets import BoundPart, RunTargets, names_of
-from iotdb_cluster.server.requests.into.select_into import Piece, SelectInto, pieces_of
+from iotdb_cluster.server.requests.into.select_into import Piece, RefusedPieces, SelectInto, pieces_of
 from iotdb_cluster.server.requests.into.targets import Copy
 from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.expressions import Call, parts_of
 from iotdb_cluster.storage.columns.frames import Column, Points
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.types.backlog import Span
+from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.precision import LEAST_TIME
 
 _ABOUT_ONE_TARGET = frozenset({StatusCode.METADATA_ERROR, StatusCode.PATH_ILLEGAL, StatusCode.PATH_ALREADY_EXIST_ERROR})
@@ -73,6 +75,7 @@ class WindowUpdate:
         self._frozen_devices: set[str] = set()
         self._revived_devices: set[str] = set()
         self._gaps: list[Span] = []
+        self.refused = RefusedResults(targets.known, query.waiting)
 
     async def compute(self, part: BoundPart) -> list[BoundPart]:
         """Update the results of a part. If its values cannot be computed, return smaller parts to do instead."""
@@ -202,7 +205,12 @@ class WindowUpdate:
             )
 
     async def _write(self, pieces: Sequence[Piece], part: BoundPart) -> None:
+        self.refused.note_attempt(pieces)
+        innocent: list[Piece] = []
         for refused in await self._into.write(pieces, part.bound.distinct):
+            if self._may_wait(refused):
+                innocent += self.refused.note_refusal(refused.pieces, refused.error)
+                continue
             if not _is_about_one_target(refused.error):
                 raise refused.error
             if len(refused.pieces) == 1:
@@ -211,6 +219,15 @@ class WindowUpdate:
             # One value may have refused the whole row of its device.
             for piece in refused.pieces:
                 await self._write([piece], part)
+        if innocent:
+            # The limit keeps the other values of a row. But it may have hidden another refusal of these.
+            await self._write(innocent, part)
+
+    def _may_wait(self, refused: RefusedPieces) -> bool:
+        """True if the limit on series has refused a new target. One that was deleted during the run fails the run."""
+        has_record = supports(self._node.cluster.state.format, Feature.WAITING_RESULTS)
+        has_new_target = any(piece.copy.path not in self._targets.known for piece in refused.pieces)
+        return isinstance(refused.error, TooManySeries) and has_record and has_new_target
 
     # -- losses ------------------------------------------------------------------------------------------------------
 
