@@ -278,11 +278,13 @@ replica_num: 1
 # Size at which a log segment ends and a new one begins.
 #segment_max_mb: 32
 
-# Number of applied log entries that each group keeps for slow followers.
-#log_keep_entries: 20000
+# Number of applied log entries that each group keeps for slow followers, and ten times as many for one that
+# is off. 0: 20000 in memory, and any number on disk.
+#log_keep_entries: 0
 
-# Maximum size of the applied log entries that each group keeps for slow followers.
-#log_keep_mb: 32
+# Maximum size of the applied log entries that each group keeps for followers that are slow or off. 0: 32 in
+# memory, and on disk up to the size of the group's data files while there is room.
+#log_keep_mb: 0
 
 # Additional log that a group keeps while a follower copies a snapshot.
 #catch_up_keep_mb: 256

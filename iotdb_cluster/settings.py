@@ -32,6 +32,10 @@ SECRET_VARIABLE = "IOTDB_CLUSTER_SECRET"
 
 SECRET_MIN_CHARACTERS = 16
 
+LOG_MEMORY_ENTRIES = 20_000
+LOG_MEMORY_MB = 32
+"""The limits on the applied entries that a log keeps in memory, unless the user sets others."""
+
 
 def new_secret() -> str:
     return secrets.token_hex(32)
@@ -454,10 +458,16 @@ class Settings:
         32, "Size at which a log segment ends and a new one begins.", _between(1, 1024)
     )
     log_keep_entries: int = STORAGE.setting(
-        20_000, "Number of applied log entries that each group keeps for slow followers.", COUNT
+        0,
+        "Number of applied log entries that each group keeps for slow followers, and ten times as many for one that is "
+        f"off. 0: {LOG_MEMORY_ENTRIES} in memory, and any number on disk.",
+        _between(0, 1_000_000_000),
     )
     log_keep_mb: int = STORAGE.setting(
-        32, "Maximum size of the applied log entries that each group keeps for slow followers.", SIZE_MB
+        0,
+        "Maximum size of the applied log entries that each group keeps for followers that are slow or off. "
+        f"0: {LOG_MEMORY_MB} in memory, and on disk up to the size of the group's data files while there is room.",
+        _between(0, 1_048_576),
     )
     catch_up_keep_mb: int = STORAGE.setting(
         256, "Additional log that a group keeps while a follower copies a snapshot.", SIZE_MB
@@ -574,6 +584,14 @@ class Settings:
     @property
     def seeds(self) -> tuple[SeedNode, ...]:
         return parse_seed_nodes(self.seed_nodes)
+
+    @property
+    def log_memory_entries(self) -> int:
+        return self.log_keep_entries or LOG_MEMORY_ENTRIES
+
+    @property
+    def log_memory_mb(self) -> int:
+        return self.log_keep_mb or LOG_MEMORY_MB
 
     @property
     def member_call_ms(self) -> int:

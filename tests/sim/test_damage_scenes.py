@@ -7,6 +7,7 @@ import pytest
 from iotdb_cluster.cluster.controllers.repairs import repair
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
+from iotdb_cluster.cluster.datagroup.log_keeping import AWAITED_FACTOR
 from iotdb_cluster.types.identity import GroupId
 from tests.sim.cluster.moving_scene import MovingScene
 from tests.sim.cluster.node import SimNode
@@ -94,11 +95,12 @@ def test_a_follower_gets_a_snapshot_although_the_files_of_its_leader_are_damaged
     scene = flushed_scene(log_keep_entries=2, databases=2)
     database = scene.space.databases[0]
     group = scene.owner(database)
+    scene.run_ms(5_000)  # The header leads by then. Any other leader would hand over before it sends a snapshot.
     leader = scene.leader(group)
     follower = next(node for node in scene.nodes if node is not leader)
     follower.crash(power_loss=False)
     behind = scene.member(leader, group).raft.last_id.index
-    while scene.member(leader, group).raft.log.snapshot.index <= behind:
+    for _ in range(2 * (AWAITED_FACTOR + 3)):
         scene.write_until_taken(database)
     scene.run_ms(500)
     damage(leader, group)

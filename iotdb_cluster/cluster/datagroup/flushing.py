@@ -1,4 +1,4 @@
-"""Flushes and compacts the store of a data group in the background, and shortens its log."""
+"""Flushes and compacts the store of a data group in the background."""
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Protocol
@@ -7,9 +7,9 @@ from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup import snapshots
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
 from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.datagroup.space_policy import SpacePolicy
-from iotdb_cluster.cluster.raft.events import Compact, Event
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Fault, OutcomeUnknown, RequestError
 from iotdb_cluster.pending import Pending
@@ -18,12 +18,6 @@ from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import WaitingSpace
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import EntryId, GroupId, LogIndex
-
-AWAITED_FACTOR = 10
-"""A leader keeps so many times `log_keep_entries` for a follower that is off."""
-
-AWAITED_MS = 4 * 3_600_000
-"""After this time, a follower that is off counts as dead."""
 
 QUICK_FLUSH_BYTES = 4 * MIB
 """A stopping node flushes a group only if it has at most this much in memory."""
@@ -52,10 +46,8 @@ class Member(snapshots.Member, Protocol):
     slots: HeldSlots
     moves: GroupMoveState
     installs: LoggedInstalls
+    log_keeper: LogKeeper
     applied: EntryId
-
-    def step(self, event: Event) -> None:
-        """Step one event now."""
 
     async def wait_applied(self, index: LogIndex, deadline: Deadline) -> None:
         """Return once everything up to `index` is applied."""
@@ -96,19 +88,11 @@ class Flusher:
         """The last entry and the number of all points that were applied at the end of the last turn."""
         self._check_at_index = self._check_at_bytes = 0
         """The entry and the size of memory from which on even a single write causes a check."""
-        self.needed_from: LogIndex | None = None
-        """The entry up to which a repair of this replica pulls files. It needs the log from there on."""
 
     @property
     def is_busy(self) -> bool:
         """True while a job runs in the background."""
         return self._job is not None
-
-    @property
-    def awaits_follower(self) -> bool:
-        """True if this leader keeps log entries for a follower that is off. Others may not have them any more."""
-        covered = self._member.store.covered.index
-        return self._awaited_by_followers(covered) < covered
 
     def after_turn(self) -> None:
         """Begin the next job, if one is due: a flush, else a compaction."""
@@ -116,12 +100,12 @@ class Flusher:
             return
         member = self._member
         store = member.store
-        self._check_at_index = member.applied.index + member.context.settings.log_keep_entries // CHECKS_PER_LIMIT
+        self._check_at_index = member.applied.index + member.context.settings.log_memory_entries // CHECKS_PER_LIMIT
         self._check_at_bytes = store.memory_bytes + store.memtable_limit_bytes // CHECKS_PER_LIMIT
         self._may_fold |= store.use_format(self._cluster_format())
         self._may_compact |= store.use_splits(self._splits(member.group))
         # A file that was too large to be split may fit now.
-        self._may_compact |= store.needs_split and member.room.spare_bytes() > self._checked_room
+        self._may_compact |= store.needs_split and member.room.copy_room_bytes() > self._checked_room
         worth_bytes = self._space.worthwhile_bytes(self._flushed_at_ms)
         is_early = self._is_in_step and worth_bytes is not None and self._has_filled_own_share()
         is_due = (
@@ -187,10 +171,10 @@ class Flusher:
         """True if the log has too many entries or bytes that no file covers. Only a flush lets it drop them."""
         member = self._member
         settings, covered = member.context.settings, member.store.covered.index
-        if member.applied.index - covered >= settings.log_keep_entries:
+        if member.applied.index - covered >= settings.log_memory_entries:
             return True
         # The log also holds the points in memory. They alone must not cause a flush before memory is full.
-        return member.raft.log.bytes_behind(covered) >= (settings.memtable_limit_mb + settings.log_keep_mb) * MIB
+        return member.raft.log.bytes_behind(covered) >= (settings.memtable_limit_mb + settings.log_memory_mb) * MIB
 
     def _has_time_to_flush(self) -> bool:
         """False while writers wait behind a fence, unless that fence is here and its move waits for a split.
@@ -203,7 +187,7 @@ class Flusher:
 
     def _check_room(self) -> int:
         """Return the bytes that a compaction may use, and remember them."""
-        self._checked_room = max(0, self._member.room.spare_bytes())
+        self._checked_room = self._member.room.copy_room_bytes()
         return self._checked_room
 
     def _compact(self) -> None:
@@ -313,7 +297,7 @@ class Flusher:
         job.finish()
         # The next job must not count on the room that this one has used.
         self._member.room.measure()
-        self._shorten_log()
+        self._member.log_keeper.shorten()
         self._sender.send_waiting(self._member)
         waiters, self._waiters = self._waiters, []
         for index, flushed in waiters:
@@ -322,53 +306,6 @@ class Flusher:
             else:
                 self._waiters.append((index, flushed))
                 self._is_requested = True
-
-    def _shorten_log(self) -> None:
-        """Drop log entries that the files cover, but keep some for followers that are a little behind.
-
-        Keep more while a follower or a repair here pulls files. Otherwise it would need newer ones right afterwards.
-        Never keep an install that the files cover (`installs.py`).
-        """
-        member, log = self._member, self._member.raft.log
-        settings = member.context.settings
-        covered = member.store.covered.index
-        keep = settings.log_keep_entries // 2
-        upto = min(covered, log.last_index - keep)
-        keep_bytes = settings.log_keep_mb * MIB // 2
-        pulled = min(
-            (index for index in (self._sender.oldest_under_way(member.group), self.needed_from) if index is not None),
-            default=None,
-        )
-        if pulled is not None:
-            upto, keep_bytes = min(upto, pulled), settings.catch_up_keep_mb * MIB
-        membership = member.raft.membership
-        is_alone = membership is not None and len(membership.members) == 1
-        if is_alone or log.bytes_behind(max(upto, log.snapshot.index)) > keep_bytes:
-            upto = covered
-        upto = min(upto, self._awaited_by_followers(upto))
-        upto = max(upto, member.installs.last_up_to(covered))
-        if upto > log.snapshot.index:
-            member.step(Compact(upto))
-
-    def _awaited_by_followers(self, upto: LogIndex) -> LogIndex:
-        """The last entry of the slowest follower for which the log can still wait. `upto` if there is no such follower.
-
-        A follower that was off needs all later entries. Without them it would copy all files, which can take hours.
-        """
-        log, settings = self._member.raft.log, self._member.context.settings
-        least = max(
-            log.snapshot.index,
-            log.last_index - AWAITED_FACTOR * settings.log_keep_entries,
-            log.index_before(settings.log_keep_mb * MIB),
-        )
-        heard_after_ms = self._member.context.clock.now_ms() - AWAITED_MS
-        # A new leader has no match index for a follower that is off. It assumes that this follower needs the whole log.
-        found = (
-            seen.match_index or log.snapshot.index
-            for seen in self._member.raft.progress.values()
-            if not seen.has_regressed and seen.last_contact_ms > heard_after_ms
-        )
-        return min((index for index in found if index >= least), default=upto)
 
     def _context_bytes(self) -> bytes:
         membership = self._member.raft.log.membership_at(self._member.applied.index)

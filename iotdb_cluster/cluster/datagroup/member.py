@@ -10,11 +10,13 @@ import numpy as np
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.datagroup.archive_sending import ArchiveSender
 from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, is_mistyped, mistyped_rows
 from iotdb_cluster.cluster.datagroup.entries import Change, apply_change, decode_entry
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
+from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
 from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
 from iotdb_cluster.cluster.datagroup.planning import PlannedBlock, Planner, Prepared
 from iotdb_cluster.cluster.datagroup.readers import Readers
@@ -132,6 +134,8 @@ class DataGroupMember(RaftMember):
         self._offering = Lock()
         self.installs = LoggedInstalls(raft.log)
         self.room = DiskRoom(context, self.group)
+        self.log_keeper = LogKeeper(self, hooks.sender)
+        self._archive_sender = ArchiveSender(self, self.log_keeper.archive, hooks.sender)
         self.flushing = Flusher(self, hooks.sender, hooks.is_fence_up, self._format, hooks.splits)
         self.moves = GroupMoveState(
             self,
@@ -255,7 +259,7 @@ class DataGroupMember(RaftMember):
         proposal.pending.fail(refusal)
 
     def step_all(self, events: Sequence[Event], now_ms: int) -> None:
-        """Step events, but refuse entries if the disk is nearly full or if files of an install are missing."""
+        """Step events, but refuse entries that the disk or the memory cannot take, or whose files are missing."""
         if Received in map(type, events):
             events = [event for event in events if type(event) is not Received or not self._is_refused(event)]
         super().step_all(events, now_ms)
@@ -266,12 +270,20 @@ class DataGroupMember(RaftMember):
             if isinstance(event.message, Heartbeat):
                 self.room.note_leader_commit(event.message.commit_index, self.context.clock.now_ms())
             return False
-        refusal = self.room.refuses(event.message) or self.moves.lacks_files(event.message)
+        request = event.message
+        refusal = self.room.refuses(request) or self._outruns_flush(request) or self.moves.lacks_files(request)
         if refusal is None:
             return False
         assert isinstance(event.token, Pending)
         event.token.fail(refusal)
         return True
+
+    def _outruns_flush(self, request: AppendRequest) -> Busy | None:
+        """A follower that catches up gets entries faster than it flushes them. Its memory would grow without limit."""
+        is_catching_up = request.prev.index + len(request.entries) < self.raft.known_commit_index
+        if is_catching_up and self.store.is_flush_behind:
+            return Busy("this member catches up, and must flush its memory first")
+        return None
 
     def apply_entry(self, entry: Entry) -> Outcome:
         if entry.index <= self.store.covered.index:
@@ -326,7 +338,12 @@ class DataGroupMember(RaftMember):
 
     def after_turn(self, now_ms: int) -> None:
         self.room.report_to(self.raft.leader, now_ms)
+        self.log_keeper.after_turn(now_ms)
         self.flushing.after_turn()
+
+    def close(self) -> None:
+        super().close()
+        self.log_keeper.archive.clear()
 
     def flush_soon(self) -> None:
         """Flush after this turn, even if no limit is reached. For any thread."""
@@ -335,7 +352,7 @@ class DataGroupMember(RaftMember):
     # -- snapshots ---------------------------------------------------------------------------------------------------
 
     def send_snapshot(self, to: Node, at_least: LogIndex) -> None:
-        self._hooks.sender.send(self, to, at_least)
+        self._archive_sender.send(to, at_least)
 
     def entries_saved(self, entries: Sequence[Entry]) -> None:
         """The leader's log continues where this one ended, so this member needs no snapshot."""

@@ -43,6 +43,19 @@ _INSERTS = frozenset(
 _DELETIONS = frozenset(bytes((kind,)) for kind in PlanKind if kind.name.startswith(("DELETE", "EXPIRE")))
 
 
+def copy_floor_bytes(context: Context) -> int:
+    """The free space that copies and compactions must leave on the disk.
+
+    On a low disk, expiry stops waiting for continuous queries and pipes, and they lose points. Work that can wait must
+    never be the cause of that. Once the disk is low for other reasons, there is no wait left to protect.
+    """
+    reserve_bytes = context.settings.disk_reserve_mb * MIB
+    low_bytes = low_disk_bytes(reserve_bytes)
+    if context.may_expiry_wait and context.disk.free_bytes() >= low_bytes:
+        return low_bytes + reserve_bytes // 2
+    return reserve_bytes // 2
+
+
 def _plan_kind(entry: Entry) -> bytes:
     """The type byte of an entry's plan. It is empty for any other entry."""
     if entry.kind not in PLAN_FORMATS:
@@ -177,6 +190,14 @@ class DiskRoom:
     def spare_bytes(self) -> int:
         """The bytes that may be written until half of the reserve is left; negative if there is less."""
         return self.free_bytes() - self._reserve_bytes // 2
+
+    def copy_room_bytes(self) -> int:
+        """The bytes that a copy or a compaction may write now."""
+        return max(0, self.free_bytes() - copy_floor_bytes(self._context))
+
+    def archive_room_bytes(self) -> int:
+        """The free space that an archive of the log may count on. It ends long before the disk is low."""
+        return self.free_bytes() - 2 * low_disk_bytes(self._reserve_bytes)
 
     def has_no_spare_now(self) -> bool:
         """True if a running job must stop. Other writes may have taken its room, or a quota may have refused it."""

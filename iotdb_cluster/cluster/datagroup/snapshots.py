@@ -15,7 +15,7 @@ from typing import Protocol
 import structlog
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.datagroup.room import DiskRoom
+from iotdb_cluster.cluster.datagroup.room import DiskRoom, copy_floor_bytes
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import SnapshotSent
 from iotdb_cluster.cluster.replication.context import Context
@@ -321,7 +321,7 @@ class SnapshotReceiver:
 def make_room(context: Context, manifest: Manifest, directory: str, granted_bytes: int = 0) -> SpaceLimit:
     """Remove pulled files that a snapshot does not need. Raise `DiskNearlyFull` unless all others fit, too.
 
-    Half of the reserve must stay free, unless the files fit into `granted_bytes`.
+    `copy_floor_bytes` must stay free, unless the files fit into `granted_bytes`.
     """
     disk = context.disk
     needed_names = {staged_name(file) for file in manifest.files}
@@ -333,7 +333,7 @@ def make_room(context: Context, manifest: Manifest, directory: str, granted_byte
             disk.remove(f"{directory}/{name}")
     needed = sum(file.size for file in manifest.files) - here
     free_bytes = disk.free_bytes()
-    free = free_bytes - context.settings.disk_reserve_mb * MIB // 2
+    free = free_bytes - copy_floor_bytes(context)
     if granted_bytes:
         free = max(free, granted_bytes)
     if needed > free:

@@ -175,10 +175,10 @@ class MetaGroupMember(RaftMember):
     def after_turn(self, now_ms: int) -> None:
         """Compact a long log. It first saves a snapshot of the whole state, which is small."""
         settings = self.context.settings
-        if len(self.raft.log) <= settings.log_keep_entries or self.applied.index <= self.raft.log.snapshot.index:
+        if len(self.raft.log) <= settings.log_memory_entries or self.applied.index <= self.raft.log.snapshot.index:
             return
         self.save_snapshot()
-        upto = self.applied.index - settings.log_keep_entries // 2
+        upto = self.applied.index - settings.log_memory_entries // 2
         self.step(Compact(max(upto, self.raft.log.snapshot.index)))
 
     def save_snapshot(self) -> None:

@@ -36,7 +36,7 @@ class Submit(Protocol):
 class Context:
     """Dependencies of a member, so that the simulator can replace them.
 
-    Only `me` and the last three fields change. A node may take another identifier until others rely on it.
+    Only `me` and the last four fields change. A node may take another identifier until others rely on it.
     """
 
     me: Node
@@ -59,6 +59,8 @@ class Context:
     """The nodes that reads avoid: those that have found their disks slow, and this one for a while after a stall."""
     is_disk_overstated: bool = False
     """True while the file system grants less space than it reports as free, as under a quota."""
+    may_expiry_wait: bool = False
+    """True if continuous queries or pipes read a database with a time to live, or if the node does not know yet."""
 
     @property
     def is_disk_hanging(self) -> bool:

@@ -96,6 +96,7 @@ class World:
         self.logged_moves = set()
         self.ended_moves = []
         self.context = SimpleNamespace(
+            may_expiry_wait=False,
             clock=clock,
             settings=settings,
             me=NODES[1],
@@ -112,7 +113,7 @@ class World:
             leader=NodeId(1),
             raft=SimpleNamespace(membership=Membership(voters), is_leader=True),
             slots=SimpleNamespace(states=GroupSlots()),
-            room=SimpleNamespace(spare_bytes=lambda: self.spare_bytes),
+            room=SimpleNamespace(copy_room_bytes=lambda: self.spare_bytes),
             store=SimpleNamespace(
                 staging=lambda move: MoveStaging(disk, "data/1", move),
                 staged_moves=lambda: recorded_moves(disk, "data/1"),

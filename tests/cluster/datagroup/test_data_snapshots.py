@@ -65,7 +65,9 @@ STAGED = f"{DIRECTORY}/{staged_name(manifest().files[0])}"
 
 
 def pull(disk: SimDisk, source: Source, named: Manifest | None = None) -> str:
-    context: Any = SimpleNamespace(disk=disk, peers=source, settings=SETTINGS, clock=MonotonicClock())
+    context: Any = SimpleNamespace(
+        disk=disk, peers=source, settings=SETTINGS, may_expiry_wait=False, clock=MonotonicClock()
+    )
     image = DataSnapshot(slots=((0, FileSnapshot(files=(FILE,))),), last_index=1, last_term=1)
     staged = drive(pull_snapshot(context, GroupId(2), image, named or manifest(), DIRECTORY), MonotonicClock())
     return staged["root.a/0000000001.parquet"]
@@ -120,7 +122,9 @@ def test_the_next_snapshot_continues_with_the_files_that_are_there() -> None:
     store = staging_on(disk)
     disk.write_durably("staged/1-7/0", b"of an earlier version")
     disk.write_durably(f"staged/{STAGED_SNAPSHOT}/0", b"a file that was merged since")
-    context: Any = SimpleNamespace(disk=disk, peers=source, settings=SETTINGS, clock=MonotonicClock())
+    context: Any = SimpleNamespace(
+        disk=disk, peers=source, settings=SETTINGS, may_expiry_wait=False, clock=MonotonicClock()
+    )
     receiver, member = SnapshotReceiver(context), SimpleNamespace(store=store, group=GroupId(2))
     for index in (1, 2):
         image = DataSnapshot(slots=((0, FileSnapshot(files=(FILE,))),), last_index=index, last_term=1)
@@ -142,6 +146,7 @@ class Follower:
             disk=self.disk,
             peers=source,
             settings=settings,
+            may_expiry_wait=False,
             clock=MonotonicClock(),
             runtime=SimpleNamespace(call_soon=lambda work: work()),
             submit=self.background.append,

@@ -201,7 +201,7 @@ class LeadershipController:
         header = self._headers.successor(member.group, member.raft, now_ms)
         if header is None or not self._reachability.should_lead(header) or self._reachability.reluctance_of(header):
             return
-        if not member.room.is_full(header) and not member.flushing.awaits_follower:
+        if not member.room.is_full(header) and not member.log_keeper.awaits_follower:
             log.info("leadership_handed_over", group=member.group, to=header, reason="it is the header")
             member.step(TransferLeadership(header))
 

@@ -9,6 +9,7 @@ import structlog
 
 from iotdb_cluster.clock import Clock
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.room import copy_floor_bytes
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.transfer.offers import OfferedFiles
 from iotdb_cluster.cluster.transfer.pull import PULL_BYTES, RateLimit, Read, SpaceLimit, pull_file, pulled_bytes
@@ -208,17 +209,17 @@ class MoveCopier:
             progress.note_chunk(file, offset, len(chunk))
             return chunk
 
-        space_limit = SpaceLimit(staging.disk, context.settings.disk_reserve_mb * MIB // 2)
+        space_limit = SpaceLimit(staging.disk, copy_floor_bytes(context))
         await pull_file(staging.disk, file, staging.path_of(file), space_limit.applied_to(counted), give_way)
 
 
 def _check_room(member: DataGroupMember, move: int, needed: int, progress: CopyProgress) -> None:
     """Raise `DiskNearlyFull` if the files do not fit; it is logged once."""
-    spare = member.room.spare_bytes()
+    spare = member.room.copy_room_bytes()
     if needed <= spare:
         progress.waits_for_room = False
         return
-    full = DiskNearlyFull(f"move {move} takes {needed // MIB} MB, {max(0, spare) // MIB} MB may be used: make room")
+    full = DiskNearlyFull(f"move {move} takes {needed // MIB} MB, {spare // MIB} MB may be used: make room")
     if not progress.waits_for_room:
         log.warning("move_waits_for_room", move=move, group=member.group, reason=str(full))
     progress.waits_for_room = True

@@ -230,7 +230,7 @@ class RepairController:
         await self._check_source(source, group)
         member = self._groups.get(group)
         if member is not None:
-            member.flushing.needed_from = image.last_index
+            member.log_keeper.needed_from = image.last_index
         # Members have different files, so what was pulled from another one stays until the repair is over.
         directory = f"{PULLED_DIRECTORY}/{group}/{source.identifier}"
         staged = await pull_snapshot(context, group, image, manifest, directory)

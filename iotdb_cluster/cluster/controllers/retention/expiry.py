@@ -92,6 +92,11 @@ def needs_guard(state: MetaState, database: str) -> bool:
     return is_read and supports(state.format, Feature.WAITING_EXPIRY)
 
 
+def may_expiry_wait(state: MetaState) -> bool:
+    """True if the expiry of some database waits whenever a continuous query or a pipe falls behind."""
+    return any(needs_guard(state, database) and has_ttl(state, database) for database in state.databases)
+
+
 def is_disk_low(context: Context) -> bool:
     """True if this node has so little free space that expiry must not wait."""
     return context.disk.free_bytes() < low_disk_bytes(context.settings.disk_reserve_mb * MIB)
@@ -105,6 +110,7 @@ class ExpiryController:
         self._cluster = cluster
         self._groups = groups
         self._look_at_ms = 0
+        context.may_expiry_wait = True
 
     @property
     def due_in_ms(self) -> int:
@@ -120,6 +126,7 @@ class ExpiryController:
             self._look_at_ms = context.clock.now_ms() + min(interval_ms, STARTING_CHECK_MS)
             return
         self._look_at_ms = context.clock.now_ms() + interval_ms
+        context.may_expiry_wait = may_expiry_wait(cluster.state)
         time_ns = 0
         if cluster.state.ttls:
             try:

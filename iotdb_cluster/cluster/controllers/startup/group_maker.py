@@ -18,6 +18,7 @@ from iotdb_cluster.cluster.raft.settings import RaftSettings
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.errors import Corruption, UnknownVersion
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.storage.logstore.archive import archive_directory
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.snapshots import META_SNAPSHOT_FILE, MetaSnapshotFile
 from iotdb_cluster.storage.partition.moves import GroupSlots
@@ -241,9 +242,9 @@ def committed_in(recovered: RecoveredGroup) -> CommittedHistory:
 def sweep_directories(disk: Disk, recovered: Mapping[GroupId, RecoveredGroup]) -> None:
     """Delete the directories of replicas that are dropped from the log already."""
     for group in sorted(recovered):
-        directory = store_directory(NodeId(group))
-        if not recovered[group].present and disk.exists(directory):
-            disk.remove_directory(directory)
+        for directory in (store_directory(NodeId(group)), archive_directory(group)):
+            if not recovered[group].present and disk.exists(directory):
+                disk.remove_directory(directory)
 
 
 def bootstrap_in_log(recovered: RecoveredGroup | None) -> Bootstrap | None:

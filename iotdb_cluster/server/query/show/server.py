@@ -64,7 +64,8 @@ async def show_server(what: str, node: NodeParts, dialect: ClientProtocol, user:
             # Clients of 2020 print the padding of this column and the next one unchanged.
             return _texts((" " * 29 + "item", "value"), _flush_tasks(node))
         case "dynamic parameter":
-            return _texts((" " * 42 + "parameter", "value"), [(name, getattr(settings, name)) for name in _PARAMETERS])
+            values = {name: getattr(settings, name) for name in _PARAMETERS} | {"log_keep_mb": settings.log_memory_mb}
+            return _texts((" " * 42 + "parameter", "value"), values.items())
         case "current_timestamp":
             return table_answer((("CurrentTimestamp", INT64),), [(node.now(),)])
         case "current_user":

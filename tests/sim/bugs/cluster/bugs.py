@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.clock import Deadline
-from iotdb_cluster.cluster.datagroup.flushing import Flusher
+from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver
 from iotdb_cluster.cluster.metagroup.peers.introductions import Introductions
@@ -314,11 +314,11 @@ def flushed_spans_are_deleted_from_the_beginning(original: Any) -> Any:
     return add
 
 
-@bug(Flusher, "_shorten_log", budget=40)
+@bug(LogKeeper, "shorten", budget=40)
 def log_forgets_what_no_file_holds(original: Any) -> Any:
     """The log is shortened up to what is applied, not up to what is flushed."""
 
-    def shorten(self: Flusher) -> None:
+    def shorten(self: LogKeeper) -> None:
         member = self._member
         if member.applied.index > member.raft.log.snapshot.index:
             member.step(Compact(member.applied.index))

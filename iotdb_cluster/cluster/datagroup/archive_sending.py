@@ -1,0 +1,130 @@
+"""Sends a follower the entries that the log has dropped, from the archive. A snapshot is the last resort."""
+
+from dataclasses import dataclass
+from functools import partial
+from typing import Protocol
+
+import structlog
+
+from iotdb_cluster.clock import OnProgress
+from iotdb_cluster.cluster.datagroup import snapshots
+from iotdb_cluster.cluster.raft.events import SnapshotSent
+from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Verdict
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.logstore.archive import ArchiveFile, EntryRun, LogArchive
+from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex, Node, NodeId, Term
+
+log = structlog.get_logger()
+
+
+class Member(snapshots.Member, Protocol):
+    context: Context
+
+    def transfer_watch(self, to: NodeId) -> OnProgress:
+        """Tells the core that the bytes of a call move."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """The core, as the leader of `term`, has asked for a snapshot for `to` that reaches at least `at_least`."""
+
+    to: Node
+    term: Term
+    at_least: LogIndex
+
+
+class ArchiveSender:
+    """Answers each `SendSnapshot` of the core with one append from the archive, or else with a snapshot.
+
+    The core knows nothing of the archive. It hears that the follower has got as far as the last entry of the append,
+    and asks again until its own log continues there. As after a snapshot, that proves no match. The follower gets an
+    ordinary append of this leader's term, and checks it by the ordinary rules.
+
+    All methods but `_read` are called in a turn.
+    """
+
+    def __init__(self, member: Member, archive: LogArchive, snapshot_sender: snapshots.SnapshotSender) -> None:
+        self._context = member.context
+        self._member = member
+        self._archive = archive
+        self._snapshots = snapshot_sender
+        self._failed: set[Node] = set()
+        """The followers that have not taken their last append."""
+
+    def send(self, to: Node, at_least: LogIndex) -> None:
+        raft = self._member.raft
+        request = _Request(to, raft.term, at_least)
+        progress = raft.progress.get(to.identifier)
+        # A full follower refuses inserts. After deletions, it may have room for a snapshot.
+        lacks_room = to in self._failed and self._member.room.is_full(to.identifier)
+        self._failed.discard(to)
+        if progress is None or lacks_room or not self._archive or self._archive.last_index < at_least:
+            self._send_snapshot(request)
+        else:
+            self._send_from(request, progress.next_index)
+
+    def _send_from(self, request: _Request, index: LogIndex) -> None:
+        file = self._archive.file_with(index)
+        if file is None:
+            self._send_snapshot(request)
+        else:
+            # Behind the flushes and merges of all groups, a follower would get one append for each of these jobs.
+            self._context.submit(partial(self._read, request, file, index), is_urgent=True)
+
+    def _read(self, request: _Request, file: ArchiveFile, index: LogIndex) -> None:
+        call_soon = self._context.runtime.call_soon
+        try:
+            run = self._archive.read(file)
+        except Corruption as damage:
+            call_soon(partial(self._note_damage, request, file, damage))
+        else:
+            call_soon(partial(self._append, request, run.starting_at(index)))
+
+    def _note_damage(self, request: _Request, file: ArchiveFile, damage: Corruption) -> None:
+        if self._archive.file_with(file.first) is file:
+            log.warning("log_archive_damaged", group=self._member.group, reason=str(damage))
+            self._archive.drop_up_to(file.last)
+        self._report_failure(request)
+
+    def _append(self, request: _Request, run: EntryRun) -> None:
+        if not self._is_current(request):
+            return
+        message = AppendRequest(request.term, run.prev, tuple(run.entries))
+
+        def done(answer: Answer | None) -> None:
+            self._context.runtime.call_soon(partial(self._answered, request, message, answer))
+
+        on_progress = self._member.transfer_watch(request.to.identifier)
+        self._context.peers.send_message(request.to, self._member.group, message, done, on_progress)
+
+    def _answered(self, request: _Request, message: AppendRequest, answer: Answer | None) -> None:
+        if not self._is_current(request):
+            return
+        match None if answer is None else answer.verdict:
+            case Verdict.AGREE:
+                self._report(request, message.entries[-1].id, ok=True)
+            case Verdict.LOG_MISMATCH:
+                # The follower's log ends with entries of a deposed leader. Go back one file at a time.
+                file = self._archive.file_with(message.prev.index)
+                self._send_from(request, 0 if file is None else file.first)
+            case Verdict.DIVERGED | Verdict.WRITTEN_TWICE:
+                self._send_snapshot(request)
+            case _:
+                self._failed.add(request.to)
+                self._report_failure(request)
+
+    def _is_current(self, request: _Request) -> bool:
+        """False once the term of the request is over. Nobody waits for its outcome then."""
+        member = self._member
+        return not member.is_closed and member.raft.is_leader and member.raft.term == request.term
+
+    def _send_snapshot(self, request: _Request) -> None:
+        self._snapshots.send(self._member, request.to, request.at_least)
+
+    def _report_failure(self, request: _Request) -> None:
+        if self._is_current(request):
+            self._report(request, BEFORE_FIRST, ok=False)
+
+    def _report(self, request: _Request, last: EntryId, *, ok: bool) -> None:
+        self._context.runtime.post(self._member.group, SnapshotSent(request.to.identifier, last, ok))

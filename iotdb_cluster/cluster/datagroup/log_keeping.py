@@ -1,0 +1,187 @@
+"""Decides which applied entries a replica keeps (docs/internals/consensus.md, "Keeping the log for followers")."""
+
+from typing import Protocol
+
+import structlog
+
+from iotdb_cluster.cluster.datagroup import snapshots
+from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
+from iotdb_cluster.cluster.raft.events import Compact, Event
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.storage.logstore.archive import EntryRun, LogArchive
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.identity import EntryId, LogIndex
+
+log = structlog.get_logger()
+
+AWAITED_FACTOR = 10
+"""A leader keeps up to so many times `log_keep_entries` for a follower that is off, if that setting limits it."""
+
+CHECK_INTERVAL_MS = 1_000
+"""The interval at which a replica looks whether its archive is still needed, and still has room."""
+
+DEPOSED_MS = 600_000
+"""A member keeps its archive for so long after it has last led, because it may be elected again."""
+
+
+class Member(snapshots.Member, Protocol):
+    context: Context
+    installs: LoggedInstalls
+
+    def step(self, event: Event) -> None:
+        """Step one event now."""
+
+
+class LogKeeper:
+    """Drops the entries that the data files cover, but keeps those that a follower would rather get than a snapshot.
+
+    Every member keeps the newest entries in its log, which is in memory. A leader also *awaits* a follower that lacks
+    older ones, such as a node that is off. It moves these entries to its archive, which is only on the disk.
+
+    - A follower is awaited while its missing entries are smaller than the data files, or as small as a usual log.
+      `log_keep_mb` and `log_keep_entries` replace that rule if the user has set them.
+    - The archive gives way long before the disk is low. Without room, the log awaits a follower as far as it can.
+    - Neither keeps an install that the files cover (`installs.py`). So the archive never prevents a merge.
+
+    All methods are called in a turn.
+    """
+
+    def __init__(self, member: Member, sender: snapshots.SnapshotSender) -> None:
+        context = member.context
+        self._member = member
+        self._sender = sender
+        self.archive = LogArchive(context.disk, member.group, context.submit)
+        self.needed_from: LogIndex | None = None
+        """The entry up to which a repair of this replica pulls files. It needs the log from there on."""
+        self._presumed = EntryId(-1, 0)
+        """A term of this leader, and the last entry that it presumes of followers which have not answered in it."""
+        self._led_at_ms = context.clock.now_ms()
+        self._check_at_ms = 0
+
+    @property
+    def awaits_follower(self) -> bool:
+        """True if this leader keeps entries for a follower. Other members may not have them any more."""
+        awaited = self._slowest_awaited()
+        return awaited is not None and awaited < self._member.store.covered.index
+
+    def after_turn(self, now_ms: int) -> None:
+        """From time to time, remove the files of the archive that are not needed, or whose room is."""
+        if not self.archive or now_ms < self._check_at_ms:
+            return
+        self._check_at_ms = now_ms + CHECK_INTERVAL_MS
+        if not self._has_room_for(0):
+            log.info("log_archive_dropped", group=self._member.group, reason="the disk needs its room")
+            self.archive.clear()
+        elif self._member.raft.is_leader:
+            self._led_at_ms = now_ms
+            self._trim_archive(min(self._follower_positions(), default=None))
+        elif now_ms - self._led_at_ms >= DEPOSED_MS:
+            self.archive.clear()
+
+    def shorten(self) -> None:
+        """Drop what the log need not keep any more. Call it whenever the files may cover more entries."""
+        member, entries = self._member, self._member.raft.log
+        last_install = member.installs.last_up_to(member.store.covered.index)
+        # The core keeps its last entry, and those that it has not committed again since the start.
+        upto = min(max(self._usual_end(), last_install), member.raft.commit_index, entries.last_index - 1)
+        if upto <= entries.snapshot.index:
+            return
+        awaited = self._slowest_awaited(at_least=last_install)
+        self._trim_archive(awaited)
+        if awaited is not None and awaited < upto:
+            upto = self._await(awaited, upto, last_install)
+        if upto > entries.snapshot.index:
+            member.step(Compact(upto))
+
+    def _usual_end(self) -> LogIndex:
+        """The last entry to drop if no follower is awaited. Some stay for followers that are a little behind.
+
+        More stay while a follower or a repair here pulls files. Otherwise it would need newer ones right afterwards.
+        """
+        member, entries = self._member, self._member.raft.log
+        settings = member.context.settings
+        covered = member.store.covered.index
+        upto = min(covered, entries.last_index - settings.log_memory_entries // 2)
+        keep_bytes = settings.log_memory_mb * MIB // 2
+        pulls = (self._sender.oldest_under_way(member.group), self.needed_from)
+        pulled = min((index for index in pulls if index is not None), default=None)
+        if pulled is not None:
+            upto = min(upto, pulled)
+            keep_bytes = settings.catch_up_keep_mb * MIB
+        membership = member.raft.membership
+        is_alone = membership is not None and len(membership.members) == 1
+        return covered if is_alone or entries.bytes_behind(upto) > keep_bytes else upto
+
+    def _await(self, awaited: LogIndex, upto: LogIndex, last_install: LogIndex) -> LogIndex:
+        """Keep the entries after `awaited`, if there is room for them. Return the last entry that the log may drop."""
+        entries = self._member.raft.log
+        after = max(awaited, entries.snapshot.index, self.archive.last_index if self.archive else 0)
+        if self._has_room_for(entries.bytes_behind(after) - entries.bytes_behind(upto)):
+            self._add_to_archive(after + 1, upto)
+            return upto
+        self.archive.clear()
+        positions = self._follower_positions()
+        return min([upto, *(index for index in positions if index >= last_install and self._fits_memory(index))])
+
+    def _add_to_archive(self, first: LogIndex, last: LogIndex) -> None:
+        """Each file has the entries of one append."""
+        entries, settings = self._member.raft.log, self._member.context.settings
+        while first <= last:
+            batch = entries.entries_within(
+                first, last, max_bytes=settings.append_max_bytes, max_entries=settings.append_max_entries
+            )
+            self.archive.add(EntryRun(entries.id_at(first - 1), batch))
+            first += len(batch)
+
+    def _trim_archive(self, awaited: LogIndex | None) -> None:
+        if awaited is None or not self._is_archive_usable:
+            self.archive.clear()
+        else:
+            self.archive.drop_up_to(awaited)
+
+    def _has_room_for(self, new_bytes: int) -> bool:
+        """The archive takes at most half of the room that it may use, so that merges and copies find the rest."""
+        return self.archive.bytes_after(0) + 2 * new_bytes <= self._member.room.archive_room_bytes()
+
+    @property
+    def _is_archive_usable(self) -> bool:
+        """False unless the log continues the archive. A crash or a snapshot may have left a gap between them."""
+        return bool(self.archive) and self.archive.last_index >= self._member.raft.log.snapshot.index
+
+    @property
+    def _kept_after(self) -> LogIndex:
+        """This member has all entries after this one, in its archive or in its log."""
+        return self.archive.first_index - 1 if self._is_archive_usable else self._member.raft.log.snapshot.index
+
+    def _follower_positions(self) -> list[LogIndex]:
+        """The last entry of each follower that the kept entries can still bring up to date. None unless leading."""
+        raft = self._member.raft
+        if raft.is_leader and self._presumed.term != raft.term:
+            # A new leader knows nothing of a follower that is off. That follower may need all that is kept now.
+            self._presumed = EntryId(raft.term, self._kept_after)
+        positions = (
+            max(seen.match_index, seen.installed_index) or self._presumed.index
+            for seen in raft.progress.values()
+            if not seen.has_regressed
+        )
+        return [index for index in positions if index >= self._kept_after]
+
+    def _slowest_awaited(self, at_least: LogIndex = 0) -> LogIndex | None:
+        positions = self._follower_positions()
+        return min((index for index in positions if index >= at_least and self._is_worth_keeping(index)), default=None)
+
+    def _is_worth_keeping(self, after: LogIndex) -> bool:
+        """True if a follower that has the entries up to `after` should get the others instead of a snapshot."""
+        entries, settings = self._member.raft.log, self._member.context.settings
+        if settings.log_keep_entries and entries.last_index - after > AWAITED_FACTOR * settings.log_keep_entries:
+            return False
+        archived_bytes = self.archive.bytes_after(after) if after < entries.snapshot.index else 0
+        missing_bytes = archived_bytes + entries.bytes_behind(after)
+        if missing_bytes <= settings.log_memory_mb * MIB:
+            return True
+        return not settings.log_keep_mb and missing_bytes <= self._member.store.space.file_bytes
+
+    def _fits_memory(self, after: LogIndex) -> bool:
+        entries, settings = self._member.raft.log, self._member.context.settings
+        is_few = entries.last_index - after <= AWAITED_FACTOR * settings.log_memory_entries
+        return is_few and entries.bytes_behind(after) <= settings.log_memory_mb * MIB
