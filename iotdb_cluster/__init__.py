@@ -8,6 +8,13 @@ For all directories, see docs/internals/architecture.md, "The map".
 when they are asked for: a node, which imports this package, too, has no use for them.
 """
 
+import sys
+
+# `python -m iotdb_cluster...` puts the working directory first on the search path, where a user's `random.py` would
+# replace Python's own. This must come before any other import. While Python looks for the module, `argv[0]` is "-m".
+if sys.argv[:1] == ["-m"] and not sys.flags.safe_path and sys.orig_argv[-len(sys.argv)].partition(".")[0] == __name__:
+    del sys.path[0]
+
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 

@@ -20,7 +20,7 @@ fail() {
 check_python() {
   "$PYTHON" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null ||
     fail "$PYTHON: is not Python 3.11 or later; IOTDB_PYTHON names another"
-  "$PYTHON" -c 'import sys
+  "$PYTHON" -P -c 'import sys
 from importlib.util import find_spec
 sys.exit(not all(map(find_spec, ("numpy", "pyarrow", "structlog", "thriftpy2", "yaml", "zlib_ng"))))' ||
     fail "$PYTHON: lacks what a node needs: run '$PYTHON -m pip install $HOME_DIR', or name another by IOTDB_PYTHON"
@@ -44,11 +44,19 @@ read_options() {
   CONF_DIR="$(cd "$named" 2>/dev/null && pwd)" || fail "$named: there is no such configuration directory; -c names one"
 }
 
+# Continues as a module of this installation. Like system/launcher.py's `command_for`, it imports nothing from the working directory.
+run_module() {
+  cd "$HOME_DIR" || exit 1
+  if [ -d iotdb_cluster ]; then
+    exec "$PYTHON" -P "$HOME_DIR/iotdb_cluster/system/launcher.py" "$@"
+  fi
+  exec "$PYTHON" -P -m "$@"
+}
+
 # Runs a node with mode $1: in the foreground, or in the background until it serves or has to wait for other nodes.
 start_node() {
-  cd "$HOME_DIR" || exit 1
   if [ "$BACKGROUND" -eq 0 ]; then
-    exec "$PYTHON" -m iotdb_cluster "$1" -c "$CONF_DIR"
+    run_module iotdb_cluster "$1" -c "$CONF_DIR"
   fi
-  exec "$PYTHON" -m iotdb_cluster.cli.local.background_node "$1" -c "$CONF_DIR"
+  run_module iotdb_cluster.cli.local.background_node "$1" -c "$CONF_DIR"
 }

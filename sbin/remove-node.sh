@@ -7,5 +7,4 @@ source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 TARGET=("${@: -2}")
 read_options "c:" "${@:1:$#-2}"
 
-cd "$HOME_DIR" || exit 1
-exec "$PYTHON" -m iotdb_cluster -r "${TARGET[@]}" -c "$CONF_DIR"
+run_module iotdb_cluster -r "${TARGET[@]}" -c "$CONF_DIR"

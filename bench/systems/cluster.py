@@ -18,6 +18,7 @@ from numpy.typing import ArrayLike
 
 from bench.answers import check
 from bench.systems.system import Protocol, System, process_cpu_s, wait_for
+from iotdb_cluster.cli.local import background_node
 from iotdb_cluster.cli.local.cluster import LocalCluster, LocalNode
 from iotdb_cluster.client.admin.calls import ask_report
 from iotdb_cluster.client.session import Session
@@ -189,7 +190,12 @@ class EarlierRelease(Cluster):
         for file in self.directory.glob("node*/conf/iotdb-cluster.yaml"):
             # An earlier release refuses a setting that it does not know.
             file.write_text(re.sub(r"(?m)^pg_port: .*\n", "", file.read_text()))
-        with chdir(self.source_directory), patch.dict(os.environ, PYTHONPATH=str(self.source_directory)):
+        with (
+            chdir(self.source_directory),
+            patch.dict(os.environ, PYTHONPATH=str(self.source_directory)),
+            # Otherwise the nodes would run this release, like their parent.
+            patch.object(background_node, "command_for", lambda *words: [sys.executable, "-m", *words]),
+        ):
             # Not `start_on_free_ports`: it requires a `pg_port`, and would write that setting again.
             self.local.start()
         self.local.wait_until_ready()

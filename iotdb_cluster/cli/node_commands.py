@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import sys
-from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, NoReturn
 
@@ -15,7 +14,13 @@ from iotdb_cluster.cli.local.foreground import run_local
 from iotdb_cluster.cli.local.installation import START_COMMAND, Installation
 from iotdb_cluster.cli.local.new_configuration import write_configurations
 from iotdb_cluster.cli.local.running_clusters import check_ports
-from iotdb_cluster.cli.local.single_node import conf_to_start, configured_among
+from iotdb_cluster.cli.local.single_node import (
+    conf_to_start,
+    configured_among,
+    has_started,
+    note_on_new_database,
+    started_single_node,
+)
 from iotdb_cluster.cli.local.stop_node import stop_node
 from iotdb_cluster.cli.local.wanted_states import (
     UNCHANGED,
@@ -32,7 +37,7 @@ from iotdb_cluster.errors import CommandRefused, StartRefused
 from iotdb_cluster.examples import EXAMPLES
 from iotdb_cluster.server.node.configuration.config import CONFIGURED, load
 from iotdb_cluster.settings import host_fault, new_secret
-from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
+from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.tls import VALID_DAYS
 from iotdb_cluster.types.identity import NodeId
 
@@ -124,7 +129,7 @@ def init(
         lines = write_configurations(
             directory, hosts, password, systemd=systemd, authority_directory=authority, installation=installation
         )
-        single = next(filter(_has_started, configured_among()), None)
+        single = started_single_node()
         if hosts and single is not None:
             lines.append(
                 f"note: this is a new, empty cluster. To keep the data and the passwords of {single.parent}, "
@@ -167,14 +172,7 @@ def _existing_conf() -> Path:
     found = configured_among(*reversed(CONF_DIRECTORIES))
     if not found:
         raise CommandRefused("--join needs an existing node: run it in the directory that holds conf/, or pass -c")
-    return next(filter(_has_started, found), found[0])
-
-
-def _has_started(conf: Path) -> bool:
-    """False also for a configuration that this user cannot read."""
-    with suppress(StartRefused, OSError):
-        return Path(load(conf, to_start=False).settings.data_dir, IDENTITY_FILE).exists()
-    return False
+    return next(filter(has_started, found), found[0])
 
 
 def cert(
@@ -248,6 +246,8 @@ def start(
         _exit_if_done(already_started(BackgroundNode(conf, say)))
     check_ports(conf)
     if not background:
+        if note := note_on_new_database(conf):
+            say(note)
         _replace_process("iotdb_cluster", "--auto" if auto else "-s", "--show-address", "-c", str(conf))
     raise typer.Exit(BackgroundNode(conf, say).start(show_address=True))
 
@@ -444,4 +444,5 @@ def _check_one_of(conf: Path | None, single: bool) -> None:
 
 def _replace_process(module: str, *arguments: str) -> NoReturn:
     """Continue as another program, which does not need the libraries of the commands."""
-    os.execv(sys.executable, [sys.executable, "-m", module, *arguments])
+    sys.stdout.flush()
+    os.execv(sys.executable, command_for(module, *arguments))

@@ -3,7 +3,6 @@
 import shlex
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 from rich.console import Console
@@ -13,6 +12,7 @@ from iotdb_cluster.demo.comparison import compare_all, tell_temperatures, tell_v
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.demo.writers import Loader, create_databases
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.launcher import command_for
 
 SITES_OF_EACH_HALF = 3
 
@@ -28,13 +28,7 @@ def disaster(cluster: LocalCluster, data: Path, plot: Path, console: Console) ->
 
     def run(*words: str, fails: bool = False) -> None:
         console.print(f"$ iotdb-cluster {shlex.join(words)}", markup=False, soft_wrap=True)
-        command = [
-            sys.executable,
-            "-m",
-            "iotdb_cluster.cli.main",
-            *words,
-            f"--node={survivor.ip}:{survivor.client_port}",
-        ]
+        command = command_for("iotdb_cluster.cli.main", *words, f"--node={survivor.ip}:{survivor.client_port}")
         status = subprocess.run(command, cwd=cluster.directory, stdin=subprocess.DEVNULL, check=False).returncode
         if bool(status) != fails:
             raise CommandRefused(f"this command ended with exit status {status}")

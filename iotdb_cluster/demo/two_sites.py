@@ -3,7 +3,6 @@
 import shlex
 import shutil
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -18,6 +17,7 @@ from iotdb_cluster.demo.comparison import compare_all, tell_temperatures, tell_v
 from iotdb_cluster.demo.link import Link
 from iotdb_cluster.demo.stations import Site, load_sites
 from iotdb_cluster.errors import CommandRefused
+from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.types.identity import address_text
 
 SOURCE, TARGET = "root.plant", "root.ulm"
@@ -95,7 +95,7 @@ def _load(edge: Session, sites: Sequence[Site], tablets: slice) -> None:
 @contextmanager
 def _running(words: Sequence[str], console: Console) -> Iterator["subprocess.Popen[bytes]"]:
     console.print(f"$ iotdb-cluster {shlex.join(words)}", markup=False, soft_wrap=True)
-    command = [sys.executable, "-m", "iotdb_cluster.cli.main", *words]
+    command = command_for("iotdb_cluster.cli.main", *words)
     with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process:
         try:
             yield process

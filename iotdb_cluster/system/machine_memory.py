@@ -66,6 +66,8 @@ class _Version(NamedTuple):
     usage: str
     caches: tuple[str, ...]
     """The lines of `memory.stat` for the memory that the kernel frees before it kills."""
+    inherited_limit: str = ""
+    """The line of `memory.stat` for the lowest limit of the groups above. A container does not see these groups."""
 
 
 _VERSIONS = {
@@ -73,7 +75,11 @@ _VERSIONS = {
         "", ("memory.max", "memory.high"), "memory.current", ("active_file", "inactive_file", "slab_reclaimable")
     ),
     "memory": _Version(
-        "memory", ("memory.limit_in_bytes",), "memory.usage_in_bytes", ("total_active_file", "total_inactive_file")
+        "memory",
+        ("memory.limit_in_bytes",),
+        "memory.usage_in_bytes",
+        ("total_active_file", "total_inactive_file"),
+        "hierarchical_memory_limit",
     ),
 }
 """By the controller in `/proc/self/cgroup`. Version 2 names none."""
@@ -90,8 +96,9 @@ def read_memory(root: Path = Path("/")) -> Memory:
         with suppress(OSError, ValueError):
             texts = [(group / name).read_text(encoding="ascii").strip() for name in version.limits]
             limit = min(int(text) for text in texts if text != "max")
+            statistics = _numbers_in(group / "memory.stat")
+            limit = min(limit, statistics.get(version.inherited_limit, limit))
             if limit // _MIB < PLENTY.total_mb:
-                statistics = _numbers_in(group / "memory.stat")
                 used = int((group / version.usage).read_bytes()) - sum(
                     statistics.get(name, 0) for name in version.caches
                 )

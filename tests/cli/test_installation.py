@@ -44,7 +44,7 @@ def test_init_writes_all_units_for_this_python(tmp_path):
     assert set(UNITS) == {file.name for file in tmp_path.glob("iotdb-*")}
     unit = (tmp_path / "iotdb-cluster.service").read_text()
     command = re.search(r"(?m)^ExecStart=(.*)", unit)[1].replace("%%", "%")
-    assert [sys.executable, "-m", "iotdb_cluster", "--auto", "-c", "/etc/iotdb-cluster"] == shlex.split(command)
+    assert [sys.executable, "-P", "-m", "iotdb_cluster", "--auto", "-c", "/etc/iotdb-cluster"] == shlex.split(command)
     assert "StateDirectory=iotdb-cluster\n" in unit
     assert "/var/lib/iotdb-cluster" == load(tmp_path / "conf").settings.data_dir
     assert [] == [name for name in UNITS if re.search("@[A-Z]+@", (tmp_path / name).read_text())]
@@ -52,7 +52,7 @@ def test_init_writes_all_units_for_this_python(tmp_path):
 
 def test_the_units_of_the_package_outlast_its_releases(monkeypatch):
     monkeypatch.setattr(sys, "prefix", "/usr/lib/iotdb-cluster/release-0.5.0-1")
-    assert f"ExecStart={PACKAGE_PYTHON} -m" in unit_text("iotdb-cluster.service")
+    assert f"ExecStart={PACKAGE_PYTHON} -P -m" in unit_text("iotdb-cluster.service")
     run("init", "--install")
     assert not Path("machine/etc/systemd").exists()
 

@@ -1,6 +1,7 @@
 """`sbin/start-node.sh -d` and what `iotdb-cluster status` says meanwhile: nodes that serve, wait, or end."""
 
 import json
+import re
 
 import pytest
 
@@ -103,3 +104,52 @@ def test_a_port_in_use_is_the_message_of_the_start(confs):
     assert (2, "") == (done.returncode, done.stdout.split("\n")[-1])
     assert f"{port} (ClientExtension): another process listens on this port" in done.stderr
     assert 1 == done.stderr.count("iotdb-cluster: ")
+
+
+def alone(conf, **changes):
+    """Make a configuration that of a single node. Returns its settings."""
+    path = conf / "iotdb-cluster.yaml"
+    values = json.loads(path.read_text()) | changes
+    own = f"{LOOPBACK}:{values['local_meta_port']}:{values['local_data_port']}"
+    values |= {"seed_nodes": own, "replica_num": 1}
+    path.write_text(json.dumps(values))
+    return values
+
+
+def test_another_node_with_the_ports_or_the_directory_is_named(confs, run_command):
+    (first, _, _), (second, _, _) = confs
+    file = second / "iotdb-cluster.yaml"
+    other_ports = json.loads(file.read_text())
+    running = alone(first, data_dir=str(first.parent / "data"))
+    pid = re.search(r"process (\d+)", script("start-node.sh", "-c", str(first), "-d").stdout)[1]
+
+    file.write_text(json.dumps(running | {"data_dir": "data"}))
+    done = script("start-node.sh", "-c", str(second), "-d")
+    assert (2, False) == (done.returncode, "serves" in done.stdout)
+    assert f"(process {pid}, the node of {first})" in done.stderr
+
+    file.write_text(json.dumps(running | {"data_dir": "data", "seed_nodes": other_ports["seed_nodes"]}))
+    done = script("add-node.sh", "-c", str(second), "-d")
+    assert (2, False) == (done.returncode, " is in" in done.stdout)
+    assert f"(process {pid}, the node of {first})" in done.stderr
+
+    file.write_text(json.dumps(other_ports | {"data_dir": running["data_dir"]}))
+    for done in (
+        script("add-node.sh", "-c", str(second), "-d"),
+        script("start-node.sh", "-c", str(second), "-d"),
+        run_command("start", "-c", str(second), "-d", "--if-needed"),
+    ):
+        assert 1 == done.returncode
+        assert f"at {LOOPBACK}:{running['local_meta_port']} (process {pid})" in " ".join(done.stderr.split())
+
+
+def test_a_new_database_mentions_the_single_node(confs, tmp_path, monkeypatch):
+    (first, _, _), (second, _, _) = confs
+    monkeypatch.setenv("HOME", str(tmp_path))
+    (tmp_path / ".iotdb-cluster").symlink_to(first.parent)
+    for conf in (first, second):
+        alone(conf, data_dir=str(conf.parent / "data"))
+    assert "note" not in script("start-node.sh", "-c", str(first), "-d").stdout
+    assert "'iotdb-cluster start --single'" in script("start-node.sh", "-c", str(second), "-d").stdout
+    script("stop-node.sh", "-c", str(second))
+    assert "note" not in script("start-node.sh", "-c", str(second), "-d").stdout

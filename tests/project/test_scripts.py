@@ -45,7 +45,7 @@ def test_an_old_python_or_none_is_named(tmp_path: Path, script: str) -> None:
 
 
 def test_a_python_without_the_libraries_is_told_how_to_get_them(tmp_path: Path) -> None:
-    bare = stand_in(tmp_path / "bare", 'case "$2" in *numpy*) exit 1 ;; esac')
+    bare = stand_in(tmp_path / "bare", 'case "$*" in *numpy*) exit 1 ;; esac')
     line = complaint("start-node.sh", bare, "-c", str(tmp_path))
     assert f"start-node.sh: {bare}: lacks what a node needs: run '{bare} -m pip install {PROJECT}'" in line
 

@@ -52,6 +52,16 @@ def test_a_container_with_version_1_sees_its_group_as_the_root(tmp_path, control
     assert Memory(2_048, 1_548) == memory_of(tmp_path, files)
 
 
+def test_version_1_tells_the_limit_of_a_parent_that_the_container_does_not_see(tmp_path):
+    files = MACHINE | {
+        "proc/self/cgroup": "4:memory:/pods/a",
+        "sys/fs/cgroup/memory/memory.limit_in_bytes": 9_223_372_036_854_771_712,
+        "sys/fs/cgroup/memory/memory.usage_in_bytes": 300 * MIB,
+        "sys/fs/cgroup/memory/memory.stat": f"hierarchical_memory_limit {1_024 * MIB}",
+    }
+    assert Memory(1_024, 724) == memory_of(tmp_path, files)
+
+
 def test_a_system_that_tells_nothing_keeps_the_defaults(tmp_path):
     assert (PLENTY, {}) == (read_memory(tmp_path), lowered_defaults(PLENTY, ()))
 

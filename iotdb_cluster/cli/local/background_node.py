@@ -15,7 +15,8 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from iotdb_cluster.cli.local.stop_node import running_pid, stop_node
+from iotdb_cluster.cli.local.single_node import note_on_new_database
+from iotdb_cluster.cli.local.stop_node import running_pid, stop_node, written_pid
 from iotdb_cluster.client.admin.calls import ask_report, refusal_at
 from iotdb_cluster.client.admin.node_changes import (
     JoinWatch,
@@ -38,6 +39,7 @@ from iotdb_cluster.storage.logstore.disk import LOCK_FILE, RealDisk, is_in_use
 from iotdb_cluster.storage.logstore.earlier_node import has_files_of_node, set_node_aside
 from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE, Identity, IdentityStore, LocalAddress
 from iotdb_cluster.storage.partition.zones import IDENTIFIERS
+from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.new_files import make_directories
 from iotdb_cluster.types.identity import Node, NodeId, address_text
 from iotdb_cluster.types.status.needed_members import group_that_needs
@@ -59,7 +61,11 @@ Say = Callable[[str], None]
 
 
 class BackgroundNode:
-    """The node that a configuration directory describes."""
+    """The node that a configuration directory describes.
+
+    Another node may have its address or its data directory. So a report counts only if it comes from the process that
+    holds the directory, at the address of the configuration. `own_report` checks that.
+    """
 
     def __init__(self, conf: Path, say: Say) -> None:
         self.conf = conf
@@ -82,15 +88,19 @@ class BackgroundNode:
         """
         if self.is_running:
             pid = running_pid(self.directory)
+            if pid is not None:
+                self._check_address_of(pid)
             raise CommandRefused(f"the node in {self.directory} runs already{f' as process {pid}' if pid else ''}")
         if show_address:
             self._say(self._configuration.summary)
+        if note := note_on_new_database(self.conf):
+            self._say(note)
         is_http_port_taken = self._is_http_port_taken()
         process = self._run("-s", *(["--show-address"] if show_address else []))
         ends_at_s = time.monotonic() + START_TIMEOUT_S
         up_since_s = float("inf")
         while time.monotonic() < ends_at_s:
-            report = ask_report(self.address, timeout_ms=2_000)
+            report = self.own_report(process)
             state = start_progress(report)
             if process.poll() is not None:
                 raise NodeEnded(self._last_message(), process.returncode)
@@ -112,6 +122,32 @@ class BackgroundNode:
     def is_running(self) -> bool:
         """True while a process uses the directory."""
         return is_in_use(self.directory / LOCK_FILE)
+
+    def own_report(self, process: subprocess.Popen[bytes] | None = None) -> Report | None:
+        """The report of this node; None while it does not respond. `process` is the node, if the caller has started it.
+
+        Raises `CommandRefused` if another node has the directory or the address.
+        """
+        pid = running_pid(self.directory) if process is None else written_pid(self.directory)
+        if pid is None or (process is not None and pid != process.pid):
+            return None
+        self._check_address_of(pid)
+        report = ask_report(self.address, timeout_ms=2_000)
+        if report is not None and report.pid != pid:
+            raise CommandRefused(
+                f"{address_text(self.address)} is the address of node {report.node.identifier} (process {report.pid}), "
+                f"but {self.directory} is in use by process {pid}: correct local_ip or local_meta_port in {self.conf}"
+            )
+        return report
+
+    def _check_address_of(self, pid: int) -> None:
+        """Raise `CommandRefused` if the process that serves from the directory was started with another address."""
+        identity = self._identity()
+        if identity is not None and (address := (identity.address.ip, identity.address.meta_port)) != self.address:
+            raise CommandRefused(
+                f"{self.directory} is in use by node {identity.identifier} at {address_text(address)} (process {pid}), "
+                f"but {self.conf} describes a node at {address_text(self.address)}: give it a data_dir of its own"
+            )
 
     def _show_addresses(self, report: Report) -> None:
         if self.settings.http_port:
@@ -213,9 +249,9 @@ class BackgroundNode:
 
     def add(self, timeout_s: float) -> Report:
         """Start the node, unless it runs. Wait until it is in the cluster; raises `NodeEnded` or `CommandRefused`."""
-        return self._join().wait(timeout_s)
+        return self._join(timeout_s).wait(timeout_s)
 
-    def _join(self, cluster: Report | None = None, replaced: Node | None = None) -> JoinWatch:
+    def _join(self, timeout_s: float, cluster: Report | None = None, replaced: Node | None = None) -> JoinWatch:
         """Start the node, unless it runs. It joins `cluster`, or else the cluster of its seed nodes."""
         options = ["-a"] if replaced is None else ["-a", f"--replaces={replaced.identifier}", "--then-remove"]
         if cluster is not None:
@@ -228,6 +264,12 @@ class BackgroundNode:
             if process is None and not self.is_running:
                 raise NodeEnded(self._last_message(), 1)
 
+        ends_at_s = time.monotonic() + timeout_s
+        while self.own_report(process) is None:
+            check_runs()
+            if time.monotonic() >= ends_at_s:
+                raise CommandRefused(f"the node does not respond after {timeout_s:.0f} s: see {self.directory}/log")
+            time.sleep(POLL_S)
         return JoinWatch(self.address, check_runs, self._say)
 
     def replace(self, old: NodeId, timeout_s: float) -> RemovalResult:
@@ -281,7 +323,7 @@ class BackgroundNode:
             "read 'The files of an earlier node' in docs/recovery.md before you delete it"
         )
         if old is None:
-            self._join(report).wait(timeout_s)
+            self._join(timeout_s, report).wait(timeout_s)
             self._say("the cluster knows no earlier node of this directory, so there is none to remove")
             return RemovalResult.GONE
         return self._take_place_of(old, report, timeout_s)
@@ -304,7 +346,7 @@ class BackgroundNode:
     def _take_place_of(self, gone: Node, report: Report, timeout_s: float) -> RemovalResult:
         """Add this node, and remove `gone` from the cluster that `report` describes."""
         was_running = self.is_running
-        successor = self._join(report, gone)
+        successor = self._join(timeout_s, report, gone)
         # Another change may wait for the old node. Then the join ends only after that node's removal has begun.
         successor.wait_until_on_ring(timeout_s)
         others = [node.meta_address for node in report.members if node != gone]
@@ -343,7 +385,7 @@ def spawn_node(
     """Start the process of a node, which appends to `output`. If it is `detached`, it survives this one."""
     # Only under its usual name may the directory be absent, for a node that its variables describe.
     place = as_named(conf) if conf.exists() else conf
-    command = [sys.executable, "-m", "iotdb_cluster", *options, "-c", str(place)]
+    command = command_for("iotdb_cluster", *options, "-c", str(place))
     with output.open("ab") as file:
         return subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=detached, env=environment

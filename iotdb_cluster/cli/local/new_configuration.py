@@ -127,14 +127,21 @@ def seeds_of(hosts: Sequence[str]) -> list[SeedNode]:
     return [SeedNode(host, default.local_meta_port, default.local_data_port) for host in hosts or [default.local_ip]]
 
 
+def new_cluster_settings(time_zone: str) -> dict[str, Any]:
+    """What a new cluster sets, because the defaults must stay as existing clusters know them.
+
+    `init` writes these, and the Compose file of docs/containers.md has them as variables.
+    """
+    return {"require_read_schema": True, "time_zone": time_zone}
+
+
 def _shared_settings(hosts: Sequence[str], password: str | None, *, systemd: bool) -> dict[str, Any]:
     default = Settings()
     seeds = seeds_of(hosts)
     values: dict[str, Any] = {
         "seed_nodes": seed_nodes_text(seeds),
         "replica_num": min(default.replica_num, len(seeds)),
-        "require_read_schema": True,
-        "time_zone": local_time_zone(),
+        **new_cluster_settings(local_time_zone()),
         **directory_settings(systemd=systemd),
     }
     if hosts:

@@ -4,9 +4,17 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from iotdb_cluster.errors import CommandRefused
-from iotdb_cluster.server.node.configuration.config import CONFIGURED, YAML_NAME, files_in, is_configured
+from iotdb_cluster.errors import CommandRefused, StartRefused
+from iotdb_cluster.server.node.configuration.config import (
+    CONFIGURED,
+    YAML_NAME,
+    files_in,
+    is_configured,
+    load,
+    load_file,
+)
 from iotdb_cluster.server.node.configuration.config_text import as_yaml
+from iotdb_cluster.storage.logstore.identity import IDENTITY_FILE
 from iotdb_cluster.system.new_files import write_file
 
 DIRECTORY = ".iotdb-cluster"
@@ -49,3 +57,29 @@ def conf_to_start(*, single: bool) -> Path:
     if not files_in(conf):
         write_file(conf / YAML_NAME, as_yaml(SETTINGS).encode())
     return conf
+
+
+def has_started(conf: Path) -> bool:
+    """False also for a configuration that this user cannot read."""
+    with suppress(StartRefused, OSError):
+        return Path(load(conf, to_start=False).settings.data_dir, IDENTITY_FILE).exists()
+    return False
+
+
+def started_single_node() -> Path | None:
+    """The configuration of the user's node, if that has data."""
+    with suppress(CommandRefused, StartRefused, OSError):
+        if Path(load_file(single_conf()).settings.data_dir, IDENTITY_FILE).exists():
+            return single_conf()
+    return None
+
+
+def note_on_new_database(conf: Path) -> str:
+    """For a first start beside the user's node, whose data the user may expect to see. Empty for any other start."""
+    single = started_single_node()
+    if single is None or has_started(conf):
+        return ""
+    return (
+        f"note: this node is new, and does not have the data of your single node in {single.parent}. "
+        "That node starts with 'iotdb-cluster start --single'"
+    )

@@ -42,12 +42,21 @@ def running_pid(directory: Path) -> int | None:
     After a crash, the pid file may name an unrelated process. So the process must have the directory's lock file open.
     """
     lock = os.path.realpath(directory / LOCK_FILE)
-    with suppress(OSError, ValueError):
-        pid = int((directory / PID_FILE).read_text(encoding="ascii"))
+    pid = written_pid(directory)
+    if pid is None:
+        return None
+    with suppress(OSError):
         for link in Path(f"/proc/{pid}/fd").iterdir():
             with suppress(FileNotFoundError):  # closed meanwhile
                 if os.readlink(link) == lock:
                     return pid
+    return None
+
+
+def written_pid(directory: Path) -> int | None:
+    """The content of the pid file. A node writes it once it has its directory and its ports."""
+    with suppress(OSError, ValueError):
+        return int((directory / PID_FILE).read_text(encoding="ascii"))
     return None
 
 

@@ -111,7 +111,7 @@ def already_started(node: BackgroundNode) -> str | None:
     """For `start -d`. A node that is still starting is awaited; raises `CommandRefused` if it does not respond."""
     ends_at_s = time.monotonic() + START_TIMEOUT_S
     while node.is_running:
-        report = ask_report(node.address, timeout_ms=2_000)
+        report = node.own_report()
         if report is not None and not report.is_stopping:
             return f"{UNCHANGED}: the node runs as process {report.pid}: {start_progress(report).words}"
         if time.monotonic() >= ends_at_s:

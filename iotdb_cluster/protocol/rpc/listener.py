@@ -7,7 +7,6 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import structlog
@@ -23,6 +22,7 @@ from iotdb_cluster.protocol.rpc.frames import TransportLimits
 from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.protocol.wire.codec import Codec
 from iotdb_cluster.system.admission import Admission
+from iotdb_cluster.system.port_holders import holder_of, sockets_on
 from iotdb_cluster.tls import Tls
 from iotdb_cluster.types.dialect import ClientProtocol
 from iotdb_cluster.types.identity import address_text, caller_ip
@@ -46,9 +46,6 @@ PORT_POLL_S = 0.5
 
 RESERVE = "'sysctl -w net.ipv4.ip_local_reserved_ports={port}' keeps it for this node"
 
-_SOCKET_TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
-_LISTEN = "0A"
-"""The state of a listening socket in these tables."""
 
 _SHORTAGES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
@@ -197,19 +194,21 @@ def listen(address: tuple[str, int], service: str) -> socket.socket:
             listener.listen(BACKLOG)
             on_error.pop_all()
     except OSError as error:
-        raise _start_error(f"{address_text(address)} ({service})", address[1], error) from error
+        raise _start_error(f"{address_text(address)} ({service})", address, error) from error
     return listener
 
 
-def _start_error(place: str, port: int, error: OSError) -> Fault | StartRefused:
+def _start_error(place: str, address: tuple[str, int], error: OSError) -> Fault | StartRefused:
     """A `Fault` if another start may help: after a power cut, the network may come up later than the node."""
     why = error.strerror or str(error)
+    host, port = address
     if isinstance(error, socket.gaierror) or error.errno in NOT_ON_THIS_MACHINE:
         return AddressMissing(f"{place}: this machine does not have the address (yet): {why}")
     if error.errno == errno.EADDRINUSE:
         if is_outgoing(port):
             return Fault(f"{place}: an outgoing connection of this machine has this port; {RESERVE.format(port=port)}")
-        why = "another process listens on this port, perhaps another node: stop it, or set another port"
+        holder = holder_of(host, port) or "perhaps another node"
+        why = f"another process listens on this port ({holder}): stop it, or set another port"
     return StartRefused(f"{place}: {why}")
 
 
@@ -242,11 +241,8 @@ def _bind(listener: socket.socket, where: Any, service: str) -> None:
 
 def is_outgoing(port: int) -> bool:
     """True if connections have a local port, but nobody listens on it."""
-    states = set()
-    for table in _SOCKET_TABLES:
-        lines = table.read_text(encoding="ascii").splitlines()[1:] if table.exists() else []
-        states |= {state for _, local, _, state, *_ in map(str.split, lines) if local.endswith(f":{port:04X}")}
-    return bool(states) and _LISTEN not in states
+    sockets = list(sockets_on(port))
+    return bool(sockets) and not any(each.is_listening for each in sockets)
 
 
 def join_all(threads: list[threading.Thread], ends_at_s: float) -> bool:

@@ -5,7 +5,6 @@ import os
 import selectors
 import signal
 import subprocess
-import sys
 from collections.abc import Generator, Iterator
 from contextlib import suppress
 from typing import IO
@@ -13,13 +12,14 @@ from typing import IO
 import structlog
 
 from iotdb_cluster.apps.gateway.console.import_task import OUT_OF_MEMORY, Event, ImportTask
+from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.system.machine_memory import read_memory
 from iotdb_cluster.system.temporary_files import temporary_directory
 from iotdb_cluster.types.processes.child_environment import child_environment
 
 log = structlog.get_logger()
 
-COMMAND = (sys.executable, "-m", "iotdb_cluster.apps.gateway.console.import_worker")
+COMMAND = command_for("iotdb_cluster.apps.gateway.console.import_worker")
 PROGRESS_S = 0.25
 """The client gets a line at least so often. Between two lines, the gateway notices if the client has left."""
 EVENT_MAX_BYTES = 16 * 1024 * 1024

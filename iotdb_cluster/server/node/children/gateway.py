@@ -1,6 +1,5 @@
 """The HTTP gateway beside a node: a process of its own, so that HTTP requests can't harm the node."""
 
-import sys
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
@@ -10,6 +9,7 @@ from iotdb_cluster.protocol.network.local_node import redirect_variables
 from iotdb_cluster.server.node.children.supervisor import Launch, Supervisor
 from iotdb_cluster.server.node.configuration.config import client_addresses
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.types.identity import address_text, host_to_reach
 from iotdb_cluster.types.processes.child_environment import TLS_VARIABLES
 
@@ -70,11 +70,4 @@ def command(settings: Settings, *, has_pg_port: bool = False) -> list[str]:
     arguments += ["--tls", settings.client_tls, "--ca-file", settings.tls_ca]
     if settings.tls_client_certificates:
         arguments += ["--client-ca", settings.tls_ca, "--cert-file", settings.tls_cert, "--key-file", settings.tls_key]
-    return [
-        sys.executable,
-        "-m",
-        "iotdb_cluster.apps.gateway",
-        *arguments,
-        "--body-max-mb",
-        str(settings.http_body_max_mb),
-    ]
+    return command_for("iotdb_cluster.apps.gateway", *arguments, "--body-max-mb", str(settings.http_body_max_mb))

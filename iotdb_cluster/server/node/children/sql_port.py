@@ -8,7 +8,6 @@ import json
 import select
 import shutil
 import socket
-import sys
 from contextlib import suppress
 from dataclasses import fields
 from pathlib import Path
@@ -21,6 +20,7 @@ from iotdb_cluster.protocol.rpc.stream import Stream
 from iotdb_cluster.server.node.children.sql_link import SqlProcessLink
 from iotdb_cluster.server.node.children.supervisor import Launch, Supervisor
 from iotdb_cluster.settings import Settings
+from iotdb_cluster.system.launcher import command_for
 from iotdb_cluster.types.processes.sql_process import EXIT_IDLE, SETTINGS_VARIABLE, SPILL_DIRECTORY
 
 log = structlog.get_logger()
@@ -69,7 +69,7 @@ class SqlPortSupervisor(Supervisor):
         if self._end.is_set():
             return None
         public = {item.name: getattr(self._settings, item.name) for item in fields(Settings) if item.repr}
-        command = [sys.executable, "-m", "iotdb_cluster.apps.standard_sql", str(descriptor)]
+        command = command_for("iotdb_cluster.apps.standard_sql", str(descriptor))
         return Launch(command, {SETTINGS_VARIABLE: json.dumps(public)}, [descriptor])
 
     def _run(self, launch: Launch, key: str) -> bool:
