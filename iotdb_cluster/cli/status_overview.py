@@ -4,7 +4,14 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Table
 
-from iotdb_cluster.cli.status_tables import moves_table, node_state, show_notices, show_problems, show_refused_writes
+from iotdb_cluster.cli.status_tables import (
+    copies_table,
+    moves_table,
+    node_state,
+    show_notices,
+    show_problems,
+    show_refused_writes,
+)
 from iotdb_cluster.cli.tables import titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import ClusterStatus
@@ -25,6 +32,8 @@ def show_overview(status: ClusterStatus, console: Console, *, has_notices: bool 
     console.print(_nodes(status))
     if status.moves:
         console.print(moves_table(status))
+    if status.replica_copies:
+        console.print(copies_table(status))
     if status.backup_age_s is None:
         console.print("no backup yet: make one with 'iotdb-cluster backup DIRECTORY'")
     else:

@@ -1,6 +1,7 @@
 """Shows the state of a cluster with the details of Raft. Scripts read these lines, so their words and order stay."""
 
 from datetime import datetime, timedelta
+from math import ceil
 
 from rich.console import Console
 from rich.markup import escape
@@ -11,6 +12,7 @@ from iotdb_cluster.cli.tables import number_columns, titled_table
 from iotdb_cluster.client.admin.health.problem import Severity, duration_text
 from iotdb_cluster.client.admin.status import MB, ClusterStatus, GroupStatus, NodeStatus
 from iotdb_cluster.client.connections.failover import Address
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.messages.wording import counted
 from iotdb_cluster.types.status.report import group_name
@@ -30,7 +32,7 @@ def show_status(status: ClusterStatus, console: Console, asked: Address) -> None
 
 
 def show_details(status: ClusterStatus, console: Console, asked: Address) -> None:
-    """A summary, and tables of nodes, groups, databases and moves."""
+    """A summary, and tables of nodes, groups, databases, moves and copies."""
     if status.table_version is None:
         console.print(f"cluster [bold]{escape(status.cluster_name)}[/] is unavailable, as {address_text(asked)} says")
         return
@@ -42,6 +44,8 @@ def show_details(status: ClusterStatus, console: Console, asked: Address) -> Non
         console.print(_databases(status))
     if status.moves:
         console.print(moves_table(status))
+    if status.replica_copies:
+        console.print(copies_table(status))
 
 
 def show_problems(status: ClusterStatus, console: Console) -> None:
@@ -145,11 +149,26 @@ def moves_table(status: ClusterStatus) -> Table:
         copies = [
             f"{each.copied_bytes / MB:.1f} of {each.total_bytes / MB:.1f} MB on {each.node} "
             f"({each.bytes_per_second / MB:.1f} MB/s, {each.left_bytes / MB:.1f} MB left)"
+            f"{_missing_room(each.missing_bytes)}"
             for each in move.copies
         ]
         copied = "\n".join(copies) or ("the source prepares its files" if move.state == "copying" else "")
         table.add_row(*map(str, (move.number, move.source, move.target, move.slots)), move.state, copied)
     return table
+
+
+def copies_table(status: ClusterStatus) -> Table:
+    addresses = {node.identifier: address_text((node.ip, node.meta_port)) for node in status.nodes}
+    table = titled_table("copies", Column("node", no_wrap=True), Column("group", no_wrap=True), "state", "copied")
+    for copy in status.replica_copies:
+        copied = f"{copy.copied_bytes / MB:.1f} of {copy.total_bytes / MB:.1f} MB{_missing_room(copy.missing_bytes)}"
+        table.add_row(escape(addresses.get(copy.node, str(copy.node))), group_name(copy.header), copy.state, copied)
+    return table
+
+
+def _missing_room(missing_bytes: int) -> str:
+    """In the units of the settings, like the problems that name this room."""
+    return f"; [red]lacks {ceil(missing_bytes / MIB)} MB of free space[/]" if missing_bytes else ""
 
 
 def _applied(group: GroupStatus) -> str:

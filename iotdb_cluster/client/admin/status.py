@@ -7,6 +7,7 @@ from typing import Any
 
 from iotdb_cluster.client.admin.calls import ask_health, ask_quorum, ask_report, refusal_at
 from iotdb_cluster.client.admin.health.checks import find_problems
+from iotdb_cluster.client.admin.health.copy_texts import missing_bytes
 from iotdb_cluster.client.admin.health.problem import Problem
 from iotdb_cluster.client.admin.health.progress import ProgressWatch
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey, take_survey
@@ -87,6 +88,22 @@ class CopyStatus:
     copied_bytes: int
     left_bytes: int
     bytes_per_second: int
+    missing_bytes: int = 0
+    """The free space that the node lacks for this copy; 0 unless it waits for room."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaCopyStatus:
+    """A node that copies files of a data group from another member: to catch up, to join it, or for a repair."""
+
+    node: NodeId
+    header: NodeId
+    state: str
+    """`copying`, `waiting for room`, or `retrying` after another failure."""
+    total_bytes: int
+    copied_bytes: int
+    missing_bytes: int
+    """The free space that the node lacks for this copy; 0 unless it waits for room."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,6 +160,7 @@ class ClusterStatus:
 
     This is not among the `problems`, because one bad line of a collector must fail no check.
     """
+    replica_copies: tuple[ReplicaCopyStatus, ...] = ()
 
     @property
     def can_write(self) -> bool:
@@ -317,6 +335,7 @@ def status_of(survey: Survey) -> ClusterStatus:
         expiry_delay_s=max(0, survey.newest.clock.ahead_ms) // 1_000,
         backup_age_s=_backup_age_s(reports),
         refused_write_age_s=_refused_write_age_s(reports),
+        replica_copies=_replica_copies(reports),
     )
 
 
@@ -331,6 +350,21 @@ def _backup_age_s(reports: Sequence[Report]) -> float | None:
     return max(0, min(ages_s)) if ages_s else None
 
 
+def _replica_copies(reports: Sequence[Report]) -> tuple[ReplicaCopyStatus, ...]:
+    return tuple(
+        ReplicaCopyStatus(
+            node=report.node.identifier,
+            header=header,
+            state="waiting for room" if copy.lacks_room else "retrying" if copy.has_failed else "copying",
+            total_bytes=copy.total_bytes,
+            copied_bytes=copy.copied_bytes,
+            missing_bytes=missing_bytes(report, copy.total_bytes - copy.copied_bytes) if copy.lacks_room else 0,
+        )
+        for report in sorted(reports, key=lambda report: report.node.identifier)
+        for header, copy in sorted(report.snapshots.items())
+    )
+
+
 def _move_status(move: MoveReport, reports: Sequence[Report]) -> MoveStatus:
     copies = [
         CopyStatus(
@@ -339,6 +373,7 @@ def _move_status(move: MoveReport, reports: Sequence[Report]) -> MoveStatus:
             copied_bytes=each.copied_bytes,
             left_bytes=max(0, each.total_bytes - each.copied_bytes),
             bytes_per_second=each.bytes_per_second,
+            missing_bytes=missing_bytes(report, each.total_bytes - each.copied_bytes) if each.lacks_room else 0,
         )
         for report in sorted(reports, key=lambda report: report.node.identifier)
         for each in report.moves

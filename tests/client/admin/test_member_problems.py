@@ -1,9 +1,14 @@
 """The problems of names, refused members, clones, and learners."""
 
-import pytest
+from io import StringIO
 
+import pytest
+from rich.console import Console
+
+from iotdb_cluster.cli.status_overview import show_overview
+from iotdb_cluster.client.admin.status import merge_reports
 from iotdb_cluster.types.helpers.sizes import MIB
-from iotdb_cluster.types.status.report import Report, SnapshotReport
+from iotdb_cluster.types.status.report import MoveReport, Report, SnapshotReport
 from tests.client.admin.test_problems import THIRD, assert_only, over_time, problems
 from tests.client.reports import at, blind, group, healthy
 
@@ -49,6 +54,48 @@ def test_a_change_says_why_it_waits_for_a_learner(snapshot, leader, kind, words)
     learner = healthy(3, group(2, leader, 3, **LEARNING, **at(7)), snapshots={2: snapshot} if snapshot else {}, **disk)
     voters = [healthy(me, group(2, 1, me, **LEARNING)) for me in (1, 2)]
     assert_only(problems(*voters, Report.from_json(learner.to_json())), kind, THIRD, words)
+
+
+DISK = {"disk_free_bytes": 20 * MIB, "disk_reserve_bytes": 8 * MIB}
+WAITS_FOR_ROOM = SnapshotReport(90 * MIB, 10 * MIB, has_failed=True, lacks_room=True)
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "free_mb", "words"),
+    [
+        (None, 20, "it has applied 7 of 50 entries of data 2. After a start, wait."),
+        (None, 3, "cannot catch up: it lacks 5 MB or more of free space for data 2. Make room"),
+        (SnapshotReport(90 * MIB, 30 * MIB), 20, "it has copied 30 of 90 MB of data 2"),
+        (WAITS_FOR_ROOM, 20, "cannot catch up: it lacks 68 MB or more of free space for data 2. Make room"),
+    ],
+)
+def test_a_voter_that_is_behind_shows_its_progress_or_the_room_that_it_lacks(snapshot, free_mb, words):
+    disk = {**DISK, "disk_free_bytes": free_mb * MIB}
+    behind = healthy(3, group(2, 1, 3, **at(7)), snapshots={2: snapshot} if snapshot else {}, **disk)
+    found = over_time(lambda _: [healthy(1, group(2, 1, 1)), healthy(2, group(2, 1, 2)), behind], 6)
+    assert_only([each for each in found if each.kind != "disk_full"], "replica_behind", THIRD, words)
+
+
+def test_a_repair_names_the_room_that_it_lacks():
+    damaged = healthy(3, damaged_groups=(2,), snapshots={2: WAITS_FOR_ROOM}, **DISK)
+    assert_only(problems(healthy(1), healthy(2), damaged), "file_damaged", THIRD, "lacks 68 MB or more to fetch")
+
+
+def test_status_lists_each_copy_with_its_progress_or_its_missing_room():
+    move = MoveReport(4, 1, 2, 9, "copying", total_bytes=50 * MIB, lacks_room=True)
+    waiting = healthy(3, snapshots={2: WAITS_FOR_ROOM}, moves=(move,), **DISK)
+    copying = healthy(2, snapshots={1: SnapshotReport(90_000_000, 30_000_000)}, moves=(move,))
+    status = merge_reports([waiting, copying])
+    assert [(2, 1, "copying", 0), (3, 2, "waiting for room", 68 * MIB)] == [
+        (each["node"], each["header"], each["state"], each["missing_bytes"])
+        for each in status.as_json()["replica_copies"]
+    ]
+    console = Console(width=200, record=True, file=StringIO())
+    show_overview(status, console)
+    shown = console.export_text()
+    assert "30.0 of 90.0 MB" in shown
+    assert "10.5 of 94.4 MB; lacks 68 MB of free space" in shown
+    assert "MB left); lacks 38 MB of free space" in shown
 
 
 def test_a_change_names_a_learner_that_does_not_respond():

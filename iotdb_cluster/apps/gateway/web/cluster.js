@@ -101,6 +101,9 @@ function draw(place, now, previous) {
     databases.length ? databaseTable(databases.slice(0, DATABASES_SHOWN), replicasOf) : null,
     cluster.moves.length ? h("h2", {}, "Moving data") : null,
     cluster.moves.length ? moveTable(cluster.moves) : null,
+    cluster.replica_copies.length ? h("h2", {}, "Copying data") : null,
+    cluster.replica_copies.length ? hint("A node copies data from another replica after a long absence, when it joins a group, or to replace a damaged file.") : null,
+    cluster.replica_copies.length ? copyTable(cluster.replica_copies) : null,
     h("h2", {}, "Groups"),
     hint("A group works while most of its members respond. The meta group stores nodes, databases and users. Each data group is named after one node."),
     listing(["Group", "Leader", { number: "Log entries" }, "Members"], groups.map((group) => [
@@ -111,11 +114,18 @@ function draw(place, now, previous) {
     ]), "groups")));
 }
 
+const missingRoom = ({ node, missing_bytes }) => (missing_bytes ? h("b", { class: "problem" }, ` ${nameOf(node)} lacks ${bytes(missing_bytes)} of free space`) : "");
+
+function copyTable(copies) {
+  const progress = (copy) => [h("progress", { max: copy.total_bytes || 1, value: copy.copied_bytes }), ` ${bytes(copy.copied_bytes)} of ${bytes(copy.total_bytes)}`, missingRoom(copy)];
+  return listing(["Node", "Group", "State", "Copied"], copies.map((copy) => [nameOf(copy.node), `data of ${nameOf(copy.header)}`, copy.state, progress(copy)]), "copies");
+}
+
 function moveTable(moves) {
   const progress = (move) => {
     if (move.state === "copying" && !move.copies.length) return "the source prepares its files";
     const [copied, all] = ["copied_bytes", "total_bytes"].map((name) => move.copies.reduce((a, copy) => a + copy[name], 0));
-    return [h("progress", { max: all || 1, value: copied }), ` ${bytes(copied)}`];
+    return [h("progress", { max: all || 1, value: copied }), ` ${bytes(copied)}`, ...move.copies.map(missingRoom)];
   };
   const rows = moves.map((move) => [`data of ${nameOf(move.source)}`, `data of ${nameOf(move.target)}`, MOVE_STATES[move.state] ?? move.state, progress(move)]);
   return listing(["From group", "To group", "State", "Copied"], rows, "moves");

@@ -2,17 +2,18 @@
 
 from collections.abc import Iterator
 
+from iotdb_cluster.client.admin.health.copy_texts import missing_room_text
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
-from iotdb_cluster.client.admin.health.survey import Survey
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
 from iotdb_cluster.types.damage import set_aside_advice
-from iotdb_cluster.types.status.report import group_name
+from iotdb_cluster.types.status.report import Report, group_name
 
 
 def damaged(survey: Survey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
         for header in report.damaged_groups:
             if header in survey.groups and set(survey.groups[header].voters) - {node}:
-                remedy = "It fetches the data from another replica. Check its disk"
+                remedy = _repair_text(report, survey.groups[header])
             else:
                 remedy = (
                     "There is no other replica, so queries that need the file fail. Stop the node, and "
@@ -25,6 +26,13 @@ def damaged(survey: Survey) -> Iterator[Finding]:
                 f"has damage in {', '.join(waiting)}. It writes the content again from memory as soon as its disk has "
                 "room. Do not stop the node until then, because a start needs that content.",
             )
+
+
+def _repair_text(report: Report, group: GroupSurvey) -> str:
+    copy = report.snapshot_of(group.header)
+    if copy is not None and copy.lacks_room:
+        return f"It {missing_room_text(report, [group])} to fetch the data from another replica. Make room on its disk"
+    return "It fetches the data from another replica. Check its disk"
 
 
 def rewritten(survey: Survey) -> Iterator[Finding]:

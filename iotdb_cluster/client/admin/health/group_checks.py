@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from iotdb_cluster.client.admin.health.copy_texts import lacks_room, missing_room_text, progress_text
 from iotdb_cluster.client.admin.health.node_checks import regressed_groups
 from iotdb_cluster.client.admin.health.problem import Finding, about_group, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
@@ -69,7 +70,18 @@ def replica_disputed(survey: Survey) -> Iterator[Finding]:
 
 def replica_behind(survey: Survey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
-        if not regressed_groups(survey, node) and (lags := _lags(survey, node, by_move=False)):
+        groups = _groups_behind(survey, node, by_move=False)
+        if not groups or regressed_groups(survey, node):
+            continue
+        lags = "; ".join(progress_text(survey, report, group) for group in groups if not lacks_room(report, group))
+        if full := [group for group in groups if lacks_room(report, group)]:
+            names = ", ".join(group_name(group.header) for group in full)
+            yield about_node(
+                report.node,
+                f"cannot catch up: it {missing_room_text(report, full)} of free space for {names}. Make room on its "
+                f"disk; it then goes on by itself.{f' Besides, {lags}.' if lags else ''}",
+            )
+        else:
             yield about_node(
                 report.node,
                 f"has not caught up: {lags}. After a start, wait. If it gets no further, check its log, its disk and "
@@ -79,26 +91,18 @@ def replica_behind(survey: Survey) -> Iterator[Finding]:
 
 def replica_copying(survey: Survey) -> Iterator[Finding]:
     for node, report in survey.reports.items():
-        if lags := _lags(survey, node, by_move=True):
+        if groups := _groups_behind(survey, node, by_move=True):
+            lags = "; ".join(progress_text(survey, report, group) for group in groups)
             yield about_node(
                 report.node,
                 f"copies moved data later than the other replicas: {lags}. Stop no other node until it has caught up.",
             )
 
 
-def _lags(survey: Survey, node: NodeId, *, by_move: bool) -> str:
-    """Describe the groups in which a node is behind, either because of a move or for other reasons."""
+def _groups_behind(survey: Survey, node: NodeId, *, by_move: bool) -> list[GroupSurvey]:
+    """The groups in which a node is behind, either because of a move or for other reasons."""
     groups = [group for header, group in survey.groups.items() if (header, node) in survey.behind_s]
-    return "; ".join(_lag(group, node) for group in groups if _is_behind_by_move(survey, group, node) == by_move)
-
-
-def _lag(group: GroupSurvey, node: NodeId) -> str:
-    name, view = group_name(group.header), group.views.get(node)
-    if view is None:
-        return f"it has no replica of {name}"
-    if view.leader is None:
-        return f"it hears no leader of {name}"
-    return f"it has applied {view.last_applied} of {group.commit} entries of {name}"
+    return [group for group in groups if _is_behind_by_move(survey, group, node) == by_move]
 
 
 def _is_behind_by_move(survey: Survey, group: GroupSurvey, node: NodeId) -> bool:

@@ -171,9 +171,9 @@ class MoveCopier:
             staging.begin(content)
         missing = set(staging.missing(content))
         needed_bytes = sum(file.size - pulled_bytes(staging.disk, staging.path_of(file)) for file in missing)
-        _check_room(member, move, needed_bytes, progress)
         progress.total_bytes = content.size_bytes
         progress.pulled_bytes = sum(file.size for file in content.files if file not in missing)
+        _check_room(member, move, needed_bytes, progress)
         progress.started_ms, progress.started_bytes = self._context.clock.now_ms(), progress.pulled_bytes
         progress.is_pulling = True
         try:

@@ -1,0 +1,43 @@
+"""How far a replica has caught up, or how much room it lacks for that. All problems use the same words."""
+
+from collections.abc import Sequence
+from math import ceil
+
+from iotdb_cluster.client.admin.health.survey import GroupSurvey, Survey
+from iotdb_cluster.types.helpers.sizes import MIB
+from iotdb_cluster.types.status.report import Report, group_name
+
+
+def lacks_room(report: Report, group: GroupSurvey) -> bool:
+    """A node without a snapshot catches up by the log. It refuses inserts once half of its reserve is used."""
+    if group.header is None:
+        return False
+    snapshot = report.snapshot_of(group.header)
+    return 2 * report.disk_free_bytes < report.disk_reserve_bytes if snapshot is None else snapshot.lacks_room
+
+
+def missing_bytes(report: Report, left_bytes: int) -> int:
+    """The free space that a node lacks to copy so many more bytes, and still take writes."""
+    return max(1, left_bytes + report.disk_reserve_bytes - report.disk_free_bytes)
+
+
+def missing_room_text(report: Report, groups: Sequence[GroupSurvey]) -> str:
+    snapshots = filter(None, (report.snapshot_of(group.header) for group in groups))
+    left_bytes = sum(snapshot.total_bytes - snapshot.copied_bytes for snapshot in snapshots)
+    return f"lacks {ceil(missing_bytes(report, left_bytes) / MIB)} MB or more"
+
+
+def progress_text(survey: Survey, report: Report, group: GroupSurvey) -> str:
+    name = group_name(group.header)
+    view = group.views.get(report.node.identifier)
+    if view is None:
+        return f"it has no replica of {name} yet"
+    if view.leader is None:
+        return f"it hears no leader of {name}"
+    snapshot = report.snapshot_of(group.header)
+    if snapshot is None:
+        return f"it has applied {view.last_applied} of {group.commit} entries of {name}"
+    if snapshot.has_failed:
+        leader = survey.addresses_of([view.leader])
+        return f"its copy of {name} has failed, and is repeated (see 'snapshot_not_taken' in the log of {leader})"
+    return f"it has copied {snapshot.copied_bytes // MIB} of {ceil(snapshot.total_bytes / MIB)} MB of {name}"
