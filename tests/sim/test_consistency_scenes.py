@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown
+from iotdb_cluster.errors import NoLeader, NotReady, OutcomeUnknown, RequestError
 from tests.sim.cluster.moving_scene import new_session
 from tests.sim.cluster.query_scene import QueryScene
 
@@ -61,3 +61,30 @@ def test_after_a_start_a_weak_read_needs_a_leader():
     replica.resume()
     scene.settle()
     assert [OLD, MISSED] == scene.times_read()
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "DELETE TIMESERIES root.raw.d.*",
+        "DELETE FROM root.raw.**.s",
+        "SELECT s INTO root.raw.copy(s) FROM root.raw.d",
+        "EXPLAIN CHANGES SELECT s INTO root.raw.copy(s) FROM root.raw.d",
+    ],
+)
+def test_a_change_never_relies_on_a_replica_that_lags(statement):
+    """The replica hears its leader, and could pass a plan on. But it applies nothing, because its disk is full."""
+    scene = QueryScene(3, read_consistency="weak", disk_reserve_mb=16, query_timeout_ms=2_000)
+    scene.write("d", [OLD])
+    scene.settle()
+    group = scene.owner("root.raw")
+    late = next(node for node in scene.nodes if node not in (scene.leader(group), scene.leader()))
+    late.disk.capacity_bytes = late.disk.used_bytes + 2_000_000
+    scene.member(late, group).room.measure()
+    for time in range(MISSED, 20):
+        scene.write("d" if time < 12 else "d.motor", [time])
+        scene.run_ms(500)
+    assert [] == scene.attempt("SELECT s FROM root.raw.d.motor", late).times.tolist()
+
+    assert isinstance(scene.attempt(statement, late), RequestError)
+    assert 8 == len(scene.attempt("SELECT s FROM root.raw.d.motor", scene.leader(group)))

@@ -13,7 +13,7 @@ from iotdb_cluster.cluster.metagroup.privileges import READ_SCHEMA
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError, SlotMoving, SqlTreeRefused, StatusCode, TypeChanged
 from iotdb_cluster.server.query.answer import Answer, table_answer
-from iotdb_cluster.server.query.context import QueryContext
+from iotdb_cluster.server.query.context import CONSISTENCY_STRONG, QueryContext
 from iotdb_cluster.server.query.cursors import OpenQueries, OpenQuery
 from iotdb_cluster.server.query.node_parts import NodeParts
 from iotdb_cluster.server.query.plan.planner import QueryPlanner
@@ -96,15 +96,19 @@ class Statements:
                 refusal.code = tree_code
             raise
 
-    def new_context(self, session: Session, timeout_ms: int | None = None) -> QueryContext:
-        """The context of one more statement: its id, deadline and memory limit."""
+    def new_context(self, session: Session, timeout_ms: int | None = None, *, is_change: bool = False) -> QueryContext:
+        """The context of one more statement: its id, deadline, memory limit and level of consistency.
+
+        The session's level is for reading only. A statement that changes data, or says what a change would do, reads
+        strongly. Otherwise a replica that lags would decide what is written or deleted on all the others.
+        """
         context = self._node.context
         zone = zone_of(session.time_zone)
         return QueryContext(
             self.queries.new_id(),
             context.clock,
             context.settings,
-            session.consistency,
+            CONSISTENCY_STRONG if is_change else session.consistency,
             zone,
             self._node.precision,
             timeout_ms,
@@ -124,7 +128,7 @@ class Statements:
 
         `text` is the statement as SHOW QUERIES lists it.
         """
-        context = self.new_context(session, timeout_ms)
+        context = self.new_context(session, timeout_ms, is_change=_plans_change(statement))
         context.is_abandoned = session.is_abandoned
         query = OpenQuery(
             context, session.id, statement_id, session.user, self._running.begun(context.id, text, session)
@@ -264,7 +268,8 @@ class Statements:
 
     def change(self, session: Session, text: str = "") -> UpdateExecutor:
         """The executor for one statement that is not a query. `text` is its SQL, if it was sent as SQL."""
-        return UpdateExecutor(self._node, self._writes, self.new_context(session), session, self._running, text)
+        context = self.new_context(session, is_change=True)
+        return UpdateExecutor(self._node, self._writes, context, session, self._running, text)
 
     async def change_for(self, statement: sql.Statement, text: str, session: Session) -> UpdateExecutor:
         """As `change`, for a statement that a user wrote. The executor has the warning about its dialect, if any."""
@@ -321,6 +326,13 @@ class Statements:
         for number, outcome in zip(inserts, outcomes, strict=True):
             result.outcomes[number] = outcome and _without_frames(outcome)
         inserts.clear()
+
+
+def _plans_change(statement: sql.Statement) -> bool:
+    """True for the queries that write, and for EXPLAIN CHANGES, by which users decide whether to run a change."""
+    if isinstance(statement, ExplainQuery):
+        return statement.counts_changes
+    return isinstance(statement, sql.ExplainEffects) or (isinstance(statement, Query) and bool(statement.into))
 
 
 def _without_frames(error: RequestError) -> RequestError:

@@ -75,7 +75,8 @@ class CurrentWriteService:
         return await self._insert_texts(_lists(request), session, request.isAligned)
 
     async def _insert_texts(self, rows: _Lists, session: Session, is_aligned: bool | None) -> structs.TSStatus:
-        finder = CatalogReader(self._clients.node, self._clients.statements.new_context(session))
+        context = self._clients.statements.new_context(session, is_change=True)
+        finder = CatalogReader(self._clients.node, context)
         return await self._insert(await blocks_of_texts(*rows, finder, is_aligned=bool(is_aligned)), session)
 
     # -- tablets -----------------------------------------------------------------------------------------------------
