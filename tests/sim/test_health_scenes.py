@@ -301,7 +301,7 @@ def test_a_move_without_room_is_stuck_until_there_is_some(monkeypatch):
     scene = with_files(MovingScene())
     operator = Operator(scene)
     with monkeypatch.context() as patch:
-        patch.setattr(DiskRoom, "spare_bytes", lambda room: 0)
+        patch.setattr(DiskRoom, "copy_room_bytes", lambda room: 0)
         scene.add()
         assert {"move_stuck"} == kinds(operator.watch_until(lambda found: "move_stuck" in kinds(found)))
         assert "make room there" in operator.messages

@@ -328,7 +328,7 @@ def test_a_move_does_not_wait_for_a_source_that_has_no_room_to_cut_its_files():
     asked_first = scene.nodes[0].node.cluster.state.members_of(scene.owner(scene.database))[1]
     full = next(node for node in scene.nodes if node.node.context.me == asked_first)
     scene.run_ms(500)
-    with patch.object(scene.member(full, scene.owner(scene.database)).room, "spare_bytes", lambda: 0):
+    with patch.object(scene.member(full, scene.owner(scene.database)).room, "copy_room_bytes", lambda: 0):
         scene.alter(2)
         scene.until(lambda: len(set(scene.bucket_owners())) == 2, 20_000)
     assert 1 == scene.leader().node.cluster.state.moves.newest
