@@ -131,6 +131,9 @@ class Disk(Protocol):
     def rename(self, old: str, new: str) -> None:
         """Rename a synced file and sync both directories."""
 
+    def link(self, old: str, new: str) -> bool:
+        """Durably give a data file a second name, which takes no room. False if the file system cannot do that."""
+
     def remove(self, path: str) -> None:
         """Remove a file if it is there, and sync its directory."""
 

@@ -5,6 +5,8 @@ members restart. The target group has two members in the model, and a third that
 After that the group needs both, so a follower that cannot get its files stops it.
 
 The search looks for a state from which the move cannot end without a further fault.
+
+From format 9 on, an install names no files, and each member installs those that it has *sealed*: `OwnFilesModel`.
 """
 
 from typing import NamedTuple
@@ -146,3 +148,44 @@ class Model:
             return leader.files & {leader.pulled_last}
         logged = leader.installs(leader.first)
         return leader.files & set(logged if "offers_each" in self.rules else logged[:1])
+
+
+OWN_FILES_RULES = {
+    "seals_complete": "a member replaces its record of the sealed files only when all the new ones are there",
+    "accepts_sealed": "a follower accepts an install only with sealed files",
+    "seals_pulled": "a follower seals the files that it has pulled from its leader",
+}
+
+
+class OwnFilesModel(Model):
+    """`pulled_last` stands for the sealed files. Those of either source do for any install."""
+
+    def __init__(self, without=None, *, restarts=1):
+        super().__init__(without, restarts=restarts)
+        self.rules |= OWN_FILES_RULES.keys() - {without}
+
+    @staticmethod
+    def check(state):
+        for member in state.members:
+            if member.installs(member.covered) and member.pulled_last not in member.files:
+                return "a replay of the log would lack files"
+        return None
+
+    def _own_steps(self, state):
+        yield from super()._own_steps(state)
+        if "seals_complete" not in self.rules and state.move == "undecided":
+            for number, member in enumerate(state.members):
+                yield f"{number} begins a pull", state.with_member(number, member._replace(pulled_last=SOURCES[0]))
+
+    def _replicate(self, state, leader, follower):
+        common = sum(own == other for own, other in zip(follower.log, leader.log, strict=False))
+        if common < leader.first:
+            return super()._replicate(state, leader, follower)
+        is_sealed = follower.pulled_last in follower.files or "accepts_sealed" not in self.rules
+        if is_sealed or not leader.installs(common):
+            return "the follower appends", follower._replace(log=leader.log, commit=max(follower.commit, leader.commit))
+        offered = leader.files & {leader.pulled_last}
+        sealed = leader.pulled_last if offered and "seals_pulled" in self.rules else follower.pulled_last
+        return "the follower asks the leader for files", follower._replace(
+            files=follower.files | offered, pulled_last=sealed
+        )

@@ -80,9 +80,18 @@ def search_offers(model: install_offers.Model) -> Any:
 
 
 @pytest.mark.slow
-def test_a_follower_always_gets_the_files_of_an_install() -> None:
-    result = search_offers(install_offers.Model())
+@pytest.mark.parametrize("model", [install_offers.Model, install_offers.OwnFilesModel])
+def test_a_follower_always_gets_the_files_of_an_install(model: type[install_offers.Model]) -> None:
+    result = search_offers(model())
     assert result.complete and {} == result.violations and result.stuck is None
+
+
+@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.parametrize("rule", [*install_offers.OWN_FILES_RULES, "shortens_at_start"])
+def test_own_files_need_each_of_their_rules(rule: str) -> None:
+    result = search_offers(install_offers.OwnFilesModel(rule))
+    assert result.stuck or result.violations
 
 
 @pytest.mark.long

@@ -10,7 +10,7 @@ from random import Random
 from typing import TypeVar
 
 from tests.power_cuts.disk import Loss
-from tests.power_cuts.operations import Create, MakeDirectory, Operation, Remove, Rename, Resize, Sync, Write
+from tests.power_cuts.operations import Create, Link, MakeDirectory, Operation, Remove, Rename, Resize, Sync, Write
 from tests.power_cuts.work import Recording
 
 T = TypeVar("T")
@@ -49,7 +49,7 @@ def moments_in_syncs(recording: Recording) -> list[tuple[int, str]]:
                     last_change[path] = operation
                 case Rename(path, target):
                     last_change[path.parent] = last_change[target.parent] = operation
-                case Create(path) | MakeDirectory(path) | Remove(path):
+                case Create(path) | MakeDirectory(path) | Remove(path) | Link(target=path):
                     last_change[path.parent] = operation
                 case Sync(path) if path in last_change:
                     moments.append((call.end_ns - 1, kind_of(last_change.pop(path))))

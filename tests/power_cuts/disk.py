@@ -11,7 +11,18 @@ from enum import Enum
 from pathlib import Path, PurePath
 from random import Random
 
-from tests.power_cuts.operations import Call, Create, MakeDirectory, NotUnderstood, Remove, Rename, Resize, Sync, Write
+from tests.power_cuts.operations import (
+    Call,
+    Create,
+    Link,
+    MakeDirectory,
+    NotUnderstood,
+    Remove,
+    Rename,
+    Resize,
+    Sync,
+    Write,
+)
 
 SECTOR_BYTES = 512
 
@@ -176,6 +187,8 @@ class Disk:
             case Rename(path, target):
                 self._find(target.parent, Directory).change({target.name: self._find(path)})
                 self._find(path.parent, Directory).change({path.name: None})
+            case Link(path, target):
+                self._find(target.parent, Directory).change({target.name: self._find(path, File)})
             case Remove(path):
                 self._find(path)
                 self._find(path.parent, Directory).change({path.name: None})

@@ -45,6 +45,14 @@ class Rename:
 
 
 @dataclass(frozen=True, slots=True)
+class Link:
+    """Gives a file a second name."""
+
+    path: PurePath
+    target: PurePath
+
+
+@dataclass(frozen=True, slots=True)
 class Remove:
     """Removes a file or an empty directory."""
 
@@ -58,7 +66,7 @@ class Sync:
     path: PurePath
 
 
-Operation = Create | MakeDirectory | Write | Resize | Rename | Remove | Sync
+Operation = Create | MakeDirectory | Write | Resize | Rename | Link | Remove | Sync
 
 
 @dataclass(frozen=True, slots=True)

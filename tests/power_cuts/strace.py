@@ -12,6 +12,7 @@ from typing import NamedTuple
 from tests.power_cuts.operations import (
     Call,
     Create,
+    Link,
     MakeDirectory,
     NotUnderstood,
     Operation,
@@ -133,6 +134,8 @@ class _Translator:
                 return [MakeDirectory(path)]
             case ("rename", _, _) | ("renameat", _, _, _, _) | ("renameat2", _, _, _, _, "0"):
                 return [Rename(path, *others)]
+            case ("link", _, _) | ("linkat", _, _, _, _, "0"):
+                return [Link(path, *others)]
             case ("unlink" | "unlinkat" | "rmdir", *_):
                 return [Remove(path)]
             case ("fsync" | "fdatasync", _):

@@ -5,7 +5,18 @@ from pathlib import PurePath
 
 import pytest
 
-from tests.power_cuts.operations import Call, Create, MakeDirectory, NotUnderstood, Remove, Rename, Resize, Sync, Write
+from tests.power_cuts.operations import (
+    Call,
+    Create,
+    Link,
+    MakeDirectory,
+    NotUnderstood,
+    Remove,
+    Rename,
+    Resize,
+    Sync,
+    Write,
+)
 from tests.power_cuts.strace import parse
 
 ROOT, A, B = PurePath("/disk"), PurePath("a"), PurePath("b")
@@ -39,6 +50,7 @@ def operations_of(*calls):
         ("fdatasync(3</disk/a>) = 0", [Sync(A)]),
         ("fsync(3</disk>) = 0", [Sync(PurePath())]),
         ('rename("/disk/a", "/disk/b") = 0', [Rename(A, B)]),
+        ('link("/disk/a", "/disk/b") = 0', [Link(A, B)]),
         ('renameat(AT_FDCWD</>, "/disk/a", 3</disk>, "b") = 0', [Rename(A, B)]),
         ('unlinkat(3</disk/a>, "b", 0) = 0', [Remove(A / B)]),
     ],
@@ -74,7 +86,7 @@ def test_a_write_continues_at_the_offset_of_its_descriptor():
 @pytest.mark.parametrize(
     "call",
     [
-        'link("/disk/a", "/disk/b") = 0',
+        'link("/other/a", "/disk/b") = 0',
         'symlink("a", "/disk/b") = 0',
         'truncate("/disk/a", 0) = 0',
         "fallocate(3</disk/a>, FALLOC_FL_PUNCH_HOLE, 0, 4096) = 0",

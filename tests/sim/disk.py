@@ -189,6 +189,7 @@ class SimDisk:
 
     def __init__(self, random: Random, *, capacity_bytes: int = 1 << 40) -> None:
         self.capacity_bytes = capacity_bytes
+        self.has_links = True
         self.counts: Counter[str] = Counter()
         self.steps = 0
         self.life = 0
@@ -289,8 +290,8 @@ class SimDisk:
 
     @property
     def used_bytes(self) -> int:
-        """Bytes of all files."""
-        return sum(max(len(file.content), len(file.old)) for file in self._files.values())
+        """Bytes of all files. One with several names counts once."""
+        return sum({id(file): max(len(file.content), len(file.old)) for file in self._files.values()}.values())
 
     # -- the protocol --------------------------------------------------------------------------------------------------
 
@@ -381,6 +382,12 @@ class SimDisk:
         inside = [name for name in sorted(self._files) if name.startswith(f"{old}/")] or [old]
         moved = {checked_path(new) + name.removeprefix(old): self._file(name) for name in inside}
         self._rename(moved | dict.fromkeys(inside), new)
+
+    def link(self, old: str, new: str) -> bool:
+        """Both names share the content, and so its damage."""
+        if self.has_links:
+            self._rename({checked_path(new): self._file(old)}, new)
+        return self.has_links
 
     def remove(self, path: str) -> None:
         """Remove a file if it is there."""

@@ -24,6 +24,7 @@ PRIVATE_DIRECTORY = "raft"
 """Only the owner may read the log, because it holds password hashes. Everybody may read the data files."""
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
 _GROWING_FILE = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
+_NO_LINKS = frozenset({errno.EPERM, errno.EACCES, errno.EXDEV, errno.EMLINK, errno.EOPNOTSUPP, errno.ENOSYS})
 _LEAST_PROBE_BYTES = 4 * SLACK_BYTES
 
 
@@ -306,6 +307,20 @@ class RealDisk:
             self._sync_directory(target.parent)
             if source.parent != target.parent:
                 self._sync_directory(source.parent)
+
+    def link(self, old: str, new: str) -> bool:
+        """Make a hard link. False on FAT and some network file systems, and across a mount point."""
+        source, target = self._at(old), self._writable("link", new)
+        with _as_storage_failure("link", old):
+            self._make_directory(target.parent)
+            try:
+                self.ballast.with_room(lambda: os.link(source, target))
+            except OSError as error:
+                if error.errno not in _NO_LINKS:
+                    raise
+                return False
+            self._sync_directory(target.parent)
+        return True
 
     def remove(self, path: str) -> None:
         full = self._writable("remove", path)

@@ -372,3 +372,25 @@ def test_a_killed_process_loses_nothing_that_it_had_synced(tmp_path: Path) -> No
     assert found.entries[-1].index in (synced, synced + 1)
     assert entries_from(found.snapshot.index + 1, len(found.entries)) == found.entries
     assert len(list((tmp_path / "raft").iterdir())) < 8
+
+
+def test_a_link_outlasts_the_first_name_and_takes_no_room(tmp_path):
+    disk = RealDisk(tmp_path)
+    disk.write_durably("data/1/a", b"points")
+    assert disk.link("data/1/a", "data/2/root.b/b")
+    assert (tmp_path / "data/1/a").samefile(tmp_path / "data/2/root.b/b")
+    disk.remove("data/1/a")
+    assert b"points" == disk.read("data/2/root.b/b")
+    disk.close()
+
+
+def test_a_file_system_without_links_is_no_failure(tmp_path, monkeypatch):
+    def refuse(old, new):
+        raise OSError(errno.EPERM, "Operation not permitted")
+
+    disk = RealDisk(tmp_path)
+    disk.write_durably("a", b"points")
+    monkeypatch.setattr(os, "link", refuse)
+    assert not disk.link("a", "b")
+    assert not disk.exists("b")
+    disk.close()
