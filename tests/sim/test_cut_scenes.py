@@ -60,7 +60,8 @@ def test_a_follower_with_files_of_a_dropped_database_serves_a_fenced_move_after_
         for member in followers:
             delays.enter_context(patch.object(member.flushing, "_is_fence_up", lambda: True))
             # So the bulk is copied from the leader.
-            delays.enter_context(patch.object(member, "offer_move", side_effect=UnknownGroup("ask another member")))
+            refusal = UnknownGroup("ask another member")
+            delays.enter_context(patch.object(member.offers, "offer_move", side_effect=refusal))
         create_again(scene)
         scene.start_alter(leader, 2)
         # The leader dies before it has offered the rest. Its successor has applied the fence as a follower.

@@ -13,7 +13,7 @@ from iotdb_cluster.apps.backup.backups import back_up
 from iotdb_cluster.apps.backup.restores import Restorer
 from iotdb_cluster.apps.backup.sources import RunningCluster
 from iotdb_cluster.client.connections.statuses import is_transient, typed
-from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
 from iotdb_cluster.cluster.metagroup.state import MetaState
 from iotdb_cluster.errors import OutcomeUnknown, RemoteError, Unreachable
 from tests.sim.bugs.fit import FitCheck
@@ -109,8 +109,8 @@ def test_a_restored_database_has_every_acknowledged_point(seed, tmp_path):
 
 
 def offer_without_the_newest_points(monkeypatch):
-    offer_store = DataGroupMember.offer_store
-    monkeypatch.setattr(DataGroupMember, "offer_store", lambda self, at_least, deadline: offer_store(self, 1, deadline))
+    offer_store = FileOffers.offer_store
+    monkeypatch.setattr(FileOffers, "offer_store", lambda self, at_least, deadline: offer_store(self, 1, deadline))
 
 
 def show_a_database_before_its_points(monkeypatch):

@@ -3,40 +3,35 @@
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from threading import Lock
 from typing import cast
 
-import numpy as np
 import structlog
 
 from iotdb_cluster.clock import Deadline
 from iotdb_cluster.cluster.datagroup.archive_sending import ArchiveSender
-from iotdb_cluster.cluster.datagroup.block_planning import PreparedBlock, is_mistyped, mistyped_rows
 from iotdb_cluster.cluster.datagroup.entries import Change, apply_change, decode_entry
+from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
 from iotdb_cluster.cluster.datagroup.flushing import Flusher
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots, slots_in
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.cluster.datagroup.log_keeping import LogKeeper
 from iotdb_cluster.cluster.datagroup.moves import GroupMoveState
-from iotdb_cluster.cluster.datagroup.planning import PlannedBlock, Planner, Prepared
+from iotdb_cluster.cluster.datagroup.planning import Planner, Prepared
 from iotdb_cluster.cluster.datagroup.readers import Readers
 from iotdb_cluster.cluster.datagroup.room import DiskRoom
 from iotdb_cluster.cluster.datagroup.series_limit import Allowance, SeriesRoom
-from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender, file_snapshots
+from iotdb_cluster.cluster.datagroup.snapshots import SnapshotReceiver, SnapshotSender
+from iotdb_cluster.cluster.datagroup.type_retries import TypeRetries
 from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import Event, Received, SnapshotInstalled
 from iotdb_cluster.cluster.raft.messages import AppendRequest, Heartbeat
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
 from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, Proposal
-from iotdb_cluster.errors import Busy, RequestError, RowsNotWritten, UnknownGroup
+from iotdb_cluster.errors import Busy, RequestError, UnknownGroup
 from iotdb_cluster.pending import Pending
-from iotdb_cluster.protocol.payloads.generations import named_generations, of_generations
-from iotdb_cluster.protocol.payloads.moves import GroupStep, in_slots, named_slots
-from iotdb_cluster.protocol.payloads.plans import decode_plan, encode_plan
-from iotdb_cluster.protocol.payloads.snapshots import encode_file_snapshot
-from iotdb_cluster.storage.columns.block_rows import chosen_rows
-from iotdb_cluster.storage.partition.moves import GroupSlots, MoveRecord, MoveStep, Role
+from iotdb_cluster.protocol.payloads.moves import GroupStep
+from iotdb_cluster.storage.partition.moves import GroupSlots, MoveRecord
 from iotdb_cluster.storage.partition.slots import SlotMap
 from iotdb_cluster.storage.timeseries.jobs.flush import Job
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
@@ -49,15 +44,8 @@ from iotdb_cluster.types.generations import Generation
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import GroupId, LogIndex, Node, Slot, Term
 from iotdb_cluster.types.membership import Membership
-from iotdb_cluster.types.plans import BlockPlan
 
 log = structlog.get_logger()
-
-MOVE_FLUSH_BYTES = 8 * MIB
-"""A bulk copy flushes first only if this much is in memory, because every flush creates small files."""
-
-OFFER_WAIT_S = 2
-"""How long an offer of a move's files waits for another one to end."""
 
 CALL_MAX_BYTES = 4_096
 """The size of a call that sends an entry to a follower, without the entry itself."""
@@ -96,7 +84,10 @@ class CreationOutdated(NotLeader):
 
 
 class DataGroupMember(RaftMember):
-    """Proposes plans, and applies the log to `store`.
+    """Keeps `store` in step with the log of its group: it proposes plans, applies entries and installs snapshots.
+
+    Its parts do the rest: `flushing` writes files, `offers` gives them to others, `moves` follows the moves of slots,
+    `room` guards the disk, and `log_keeper` shortens the log. Only a turn changes the member or its store.
 
     This is the state behind the Thrift service `TSDataService`, whose handler is `services.peers.data.DataService`.
     """
@@ -131,7 +122,6 @@ class DataGroupMember(RaftMember):
             has_widened_series=store.has_widened_series,
         )
         self._hooks = hooks
-        self._offering = Lock()
         self.installs = LoggedInstalls(raft.log)
         self.room = DiskRoom(context, self.group)
         self.log_keeper = LogKeeper(self, hooks.sender)
@@ -145,6 +135,7 @@ class DataGroupMember(RaftMember):
             self.flushing.request,
             partial(hooks.install_wanted, self.group),
         )
+        self.offers = FileOffers(self, hooks.sender)
 
     # -- plans -------------------------------------------------------------------------------------------------------
 
@@ -172,59 +163,13 @@ class DataGroupMember(RaftMember):
                 return await self.execute(plans, deadline)  # the database has moved away
             prepared = self._planner.prepare(plans, self.room.refusal(self.raft), self.plan_kind)
         applied = await self._propose_prepared(prepared, deadline) if prepared.payloads else []
-        outcomes = prepared.outcomes(applied)
         if not any(applied):
-            return outcomes
-        for position, result in enumerate(prepared.results):
-            if (
-                isinstance(result, PlannedBlock)
-                and result.position is not None
-                and applied[result.position] is not None
-            ):
-                outcomes[position] = await self._retry_mistyped(
-                    plans[position], result.prepared, applied[result.position], outcomes[position], deadline
-                )
-            elif isinstance(result, int) and is_mistyped(applied[result]):
-                outcomes[position] = await self._retry_tablet(plans[position], deadline)
-        return outcomes
+            return prepared.outcomes(applied)
+        return await TypeRetries(partial(self.execute, deadline=deadline)).retried(plans, prepared, applied)
 
     def _series_allowance(self) -> Allowance:
         membership = self.raft.membership
         return self._hooks.series_room.allowance(() if membership is None else membership.members)
-
-    async def _retry_tablet(self, data: bytes, deadline: Deadline) -> Outcome:
-        """A tablet has no gaps. So if a series was widened while it was on its way, none of its rows was written."""
-        try:
-            return (await self.execute([data], deadline))[0]
-        except RequestError as failure:
-            return failure
-
-    async def _retry_mistyped(
-        self, data: bytes, prepared: PreparedBlock, applied: Outcome, outcome: Outcome, deadline: Deadline
-    ) -> Outcome:
-        """Write the mistyped rows of a block again, and return the outcome of the whole block."""
-        rows = mistyped_rows(prepared, applied)
-        if not rows:
-            return outcome
-        assert isinstance(outcome, RowsNotWritten)
-        slots, data = named_slots(data)
-        generations, offset = named_generations(data)
-        plan = cast(BlockPlan, decode_plan(data, offset))
-        again = encode_plan(BlockPlan(plan.database, chosen_rows(plan.block, np.array(rows))))
-        found: Outcome
-        try:
-            (found,) = await self.execute([in_slots(slots, of_generations(generations, again))], deadline)
-        except RequestError as failure:
-            # Report it for these rows only. If it were raised, the caller would take all rows and plans for unwritten.
-            found = failure
-        retried = set(rows)
-        others = [(error, [row for row in refused if row not in retried]) for error, refused in outcome.refusals]
-        refusals = [(error, refused) for error, refused in others if refused]
-        if isinstance(found, RowsNotWritten):
-            refusals += [(error, [rows[row] for row in refused]) for error, refused in found.refusals]
-        elif found is not None:
-            refusals.append((found, rows))
-        return RowsNotWritten(refusals) if refusals else None
 
     async def _propose_prepared(self, prepared: Prepared, deadline: Deadline) -> list[Outcome]:
         """Propose payloads. They create and delete databases in the order of the meta log.
@@ -403,63 +348,10 @@ class DataGroupMember(RaftMember):
         log.info("snapshot_installed", group=self.group, index=manifest.covered.index)
         self.context.runtime.after_sync(lambda: installed.resolve(None))
 
-    async def slots_snapshot(self, slots: Sequence[int], deadline: Deadline) -> dict[int, bytes]:
-        """The series and files of each of these slots, for `pullSnapshot`."""
-        await self.flushing.flush_up_to(await self.local_read_index(deadline), deadline)
-        snapshot = self.store.snapshot(self.slots.in_slots(slots))
-        self._hooks.sender.offer(self, snapshot)
-        return {slot: encode_file_snapshot(files) for slot, files in file_snapshots(snapshot, self.context.me)}
-
-    async def offer_store(self, at_least: LogIndex, deadline: Deadline) -> bytes:
-        """Offer the files of a snapshot that reaches at least `at_least`, and return the snapshot."""
-        await self.flushing.flush_up_to(at_least, deadline)
-        snapshot = self.store.snapshot()
-        self._hooks.sender.offer(self, snapshot)
-        return self._hooks.sender.encoded(snapshot)
-
     def offer_install(self, install: GroupStep) -> tuple[MoveContent, tuple[str, ...]]:
-        """Offer the files of an install entry in this member's log, like `offer_move`. For any thread."""
-        return self._offer_staged(install.move, MoveContent.decode(install.content))
-
-    def _offer_staged(self, move: int, content: MoveContent | None) -> tuple[MoveContent, tuple[str, ...]]:
-        staging = self.store.staging(move)
-        if content is None or not staging.is_complete(content):
-            raise Busy(f"the files of move {move} are not complete here")
-        paths = tuple(staging.path_of(file) for file in content.files)
-        self._hooks.sender.offer_paths(paths)
-        return content, paths
+        return self.offers.offer_install(install)
 
     async def offer_move(
         self, record: MoveRecord, deadline: Deadline, *, fenced: bool
     ) -> tuple[MoveContent, tuple[str, ...]]:
-        """Offer the files of a move. Return its content, and the path of each file for `readFile`.
-
-        A member of the target offers the files that it has pulled. A member of the source offers its data files. With
-        `fenced`, they contain everything up to the fence of this move. Raise `Busy` if the files are not ready.
-        """
-        number, slots = record.move.number, record.move.slots
-        if record.move.role_of(self.group) is Role.TARGET:
-            return self._offer_staged(number, self.store.staging(number).content())
-        states = [self.slots.states.state_of(slot) for slot in slots]
-        if fenced and not all(state.move == number and state.step is MoveStep.FENCE for state in states):
-            raise Busy(f"the fence of move {number} is not applied here")
-        if not all(state.is_held for state in states):
-            # An empty offer would make the target serve these slots without their points.
-            raise UnknownGroup(f"the slots of move {number} are not here yet")
-        if fenced and not self.slots.in_slots(slots):
-            return MoveContent(self.applied), ()
-        self.store.check_split(self.slots.in_slots(slots))
-        if fenced:
-            await self.flushing.flush_up_to(self.moves.fence_index(number), deadline)
-        elif self.store.memory_bytes >= MOVE_FLUSH_BYTES:
-            await self.flushing.flush_up_to(self.applied.index, deadline)
-        if not self._offering.acquire(timeout=OFFER_WAIT_S):
-            # Callers give up and ask again. Their calls would pile up, and leave no time for anything else.
-            raise Busy(f"the data group of header {self.group} is making another offer")
-        try:
-            offer = self.store.offer_move(self.slots.in_slots(slots), is_final=fenced)
-        finally:
-            self._offering.release()
-        self.moves.offer(record.move, offer.snapshot)
-        paths_here = {file.directory_path: file.path for file in offer.snapshot.files}
-        return offer.content, tuple(paths_here[file.directory_path] for file in offer.content.files)
+        return await self.offers.offer_move(record, deadline, fenced=fenced)

@@ -127,7 +127,7 @@ class BackupService:
         member = self._node.groups.serving(group)
         if member is None:
             raise FilesUnavailable(f"the replica of {node} is still empty")
-        return await member.offer_store(index, deadline)
+        return await member.offers.offer_store(index, deadline)
 
     async def read(self, session_id: int, identifier: int, path: str, offset: int, session: Session) -> bytes:
         """A part of a file that a node has offered."""

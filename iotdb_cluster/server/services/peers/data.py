@@ -98,7 +98,7 @@ class DataService(RaftService):
             answer: structs.PullSnapshotResp = await self._pull_elsewhere(member, request, caller)
             return answer
         slots = [slot for slot in sorted(set(request.requiredSlots)) if 0 <= slot < SLOT_COUNT]
-        snapshots = await member.slots_snapshot(slots, self._read_deadline())
+        snapshots = await member.offers.slots_snapshot(slots, self._read_deadline())
         await self._node.cluster.catch_up(self._read_deadline())
         state = self._node.cluster.state
         for path in filter(state.slot_map.is_spread, state.databases):
@@ -113,7 +113,7 @@ class DataService(RaftService):
         member = self._member_here(header)
         if committed is not None:
             self._node.context.runtime.post(member.group, CommitReported(convert.history_of(committed)))
-        return await member.offer_store(at_least, self._read_deadline())
+        return await member.offers.offer_store(at_least, self._read_deadline())
 
     async def pull_move(
         self, header: structs.Node, move: int, fenced: bool, digest: bytes | None, caller: Caller
@@ -123,14 +123,14 @@ class DataService(RaftService):
         install = member.installs.find(move, digest, None if caller.peer is None else caller.peer.identifier)
         record = self._node.cluster.state.moves.record(move)
         if install is not None:
-            content, places = member.offer_install(install)
+            content, places = member.offers.offer_install(install)
         elif digest is not None:
             raise RequestError(f"the log of data group {member.group} does not hold this install of move {move} here")
         elif record is None or record.move.role_of(member.group) is None:
             raise RequestError(f"no move {move} of the data group of header {member.group} is known here")
         else:
             check_offer(member.store, self._node.cluster.state, record.move)
-            content, places = await member.offer_move(record, self._read_deadline(), fenced=fenced)
+            content, places = await member.offers.offer_move(record, self._read_deadline(), fenced=fenced)
         return structs.PullMoveAnswer(content=content.encode(), paths=list(places))
 
     async def committed_history(self, header: structs.Node | None, caller: Caller) -> structs.CommittedHistory:

@@ -6,6 +6,7 @@ from typing import Any
 
 from iotdb_cluster.cluster.controllers.moves import controller as move_controller
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
+from iotdb_cluster.cluster.datagroup.file_offers import FileOffers
 from iotdb_cluster.cluster.datagroup.held_slots import HeldSlots
 from iotdb_cluster.cluster.datagroup.installs import LoggedInstalls
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -121,11 +122,11 @@ DISCARD_BUG = Bug("log_keeps_installs_whose_files_are_gone", LoggedInstalls, "la
 def _staging_record_is_served() -> Bug:
     """A member serves what it has pulled last, and pulls a move again after a start. Each alone does no harm."""
 
-    def offer_install(self: DataGroupMember, install: GroupStep) -> Any:
-        return self._offer_staged(install.move, self.store.staging(install.move).content())
+    def offer_install(self: FileOffers, install: GroupStep) -> Any:
+        return self._offer_staged(install.move, self._member.store.staging(install.move).content())
 
     second = Bug("logged_move_is_pulled_again", LoggedInstalls, "has_move", lambda self, move: False, 0)
-    return Bug("staging_record_is_served", DataGroupMember, "offer_install", offer_install, budget=5, also=second)
+    return Bug("staging_record_is_served", FileOffers, "offer_install", offer_install, budget=5, also=second)
 
 
 RESTART_BUG = _staging_record_is_served()
