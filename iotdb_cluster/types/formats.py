@@ -132,6 +132,11 @@ class Feature(Enum):
     CONFIRMED_REPLACEMENTS = FORMAT_9, "records of automatic replacements"
     TAG_KEY_CHANGES = FORMAT_9, "entries that claim or free the tag keys of many paths"
 
+    STORED_PARTITIONS = FORMAT_9, "manifests with partitions, pages and the facts of files"
+
+    PROGRESS_NOTES = FORMAT_9, "notes that a request advances"
+    LINK_PROBES = FORMAT_9, "probes that fill a packet, and that tell whether a node copies files"
+
     def __init__(self, first_format: int, description: str) -> None:
         self.first_format = first_format
         self.description = description

@@ -8,6 +8,7 @@ from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.storage.timeseries.parquet.format import FileForm
 from tests.sim.cluster.snapshot_scene import fault_of_snapshot_deletions
 from tests.sim.cluster.spread_scene import SpreadScene
+from tests.storage.timeseries.content_hash import indexed_files
 
 pytestmark = pytest.mark.slow
 
@@ -17,7 +18,7 @@ WINDOW = 16
 
 
 def indexes_of(node):
-    return [index for member in node.node.groups for _, index in member.store._indexed.values()]
+    return [index for member in node.node.groups for _, index in indexed_files(member.store)]
 
 
 def test_the_files_of_kinds_answer_windows_after_a_snapshot_a_split_and_a_restart():

@@ -88,7 +88,7 @@ def test_points_are_flushed_by_age_and_an_idle_group_stays_quiet(flushes):
 def rows_in_files(scene: Scene) -> set[int]:
     """How many rows the files of each replica have, including replaced ones."""
     stores = [member.store for node in scene.nodes for member in node.node.groups]
-    return {sum(file.rows for file in store._manifest.files) for store in stores} - {0}
+    return {sum(file.rows for file in store._catalog.files) for store in stores} - {0}
 
 
 def overwrite_and_flush(scene: Scene) -> None:

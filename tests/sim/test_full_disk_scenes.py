@@ -169,7 +169,7 @@ def test_a_compaction_stops_when_its_room_turns_out_to_be_missing(monkeypatch):
     def run_on_a_full_disk(job):
         scene.leave_free(node, 4 * MIB)
         run(job)
-        manifests.append(job._task.manifest)
+        manifests.append(job._task.catalog)
 
     monkeypatch.setattr(CompactionJob, "run", run_on_a_full_disk)
     for _ in range(20):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from iotdb_cluster.storage.timeseries.parquet.manifest import load_manifest
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from iotdb_cluster.types.formats import FORMAT_4, NEWEST_FORMAT
 from tests.sim.cluster.install_scene import MOVE_TIMEOUT_S, InstallScene
 from tests.sim.cluster.moving_scene import MINUTE_MS

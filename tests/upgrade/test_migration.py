@@ -14,7 +14,8 @@ from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.identity import IdentityStore
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in, set_aside
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest, load_manifest
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.types.entries import Entry, EntryKind
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, HardState
 from iotdb_cluster.types.plans import CreateTimeseriesPlan, DeletePlan, SetStorageGroupPlan

@@ -7,7 +7,9 @@ from random import Random
 
 import psutil
 
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
 from tests.apps.pipe.rig import SOURCE, TARGET, Site
 from tests.process.conftest import wait_for
 
@@ -112,7 +114,7 @@ class Plant:
         files = [path for name in ("data", "raft") for path in (node.directory / name).rglob("*")]
         open_files = {file.path for file in process.open_files()} & set(map(str, files))
         descriptors = process.num_fds() - len(open_files)
-        manifests = {path.parent: Manifest.decode(path.read_bytes()) for path in node.directory.glob("data/*/manifest")}
+        manifests = {path.parent: listed_in(path.parent) for path in node.directory.glob("data/*/manifest")}
         named = {group / file.directory_path for group, manifest in manifests.items() for file in manifest.files}
         return {
             "data files": sorted(Counter(path.parent for path in named).values()),
@@ -137,3 +139,13 @@ def _wait_for_content(site, expected, before=float("inf")):
         error.add_note(f"missing: {sorted(expected.items() - found.items())[:9]}")
         error.add_note(f"surplus: {sorted(found.items() - expected.items())[:9]}")
         raise
+
+
+def listed_in(group):
+    """The manifest of a running node's group. A job may replace a page after its root was read."""
+    for attempt in range(3):
+        try:
+            return load_manifest(RealDisk(group.parent, read_only=True), group.name)
+        except Corruption:
+            if attempt == 2:
+                raise

@@ -71,7 +71,7 @@ class SpacePolicy:
         if space.has_new_deletions:
             missing_bytes = self._bytes_missing_for_flush()
             yield WaitingSpace(Wait.ROOM if missing_bytes else Wait.TURN, space.removable_bytes, missing_bytes)
-        yield from space.waiting(reclaim)
+        yield from self._member.store.waiting_space(reclaim)
 
     def _bytes_missing_for_flush(self) -> int:
         return max(0, self._member.store.space.flush_bytes + MIB - self._member.room.free_bytes())

@@ -42,6 +42,15 @@ class DeviceExpiry:
         until = self.times[rule]
         return frozenset(other for other, time in self.times.items() if time < until and other.startswith(below))
 
+    def reached_before(self, rule: str, before: "DeviceExpiry") -> int:
+        """The time up to which all devices that a rule expires now had expired before, under the same rules."""
+        if not rule.endswith(BELOW):
+            return before.times[rule]
+        below = rule.removesuffix(BELOW) + "."
+        until = self.times[rule]
+        included = [other for other, time in self.times.items() if time >= until and other.startswith(below)]
+        return min([before.times[each] for each in (rule, *included)])
+
     def expired_paths(self, rule: str, devices: Iterator[tuple[str, Sequence[str]]]) -> list[tuple[str, str]]:
         """Paths without wildcards that a rule governs, each with its device. `devices` are at and below its path."""
         known = dict(devices)

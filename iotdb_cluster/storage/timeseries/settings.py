@@ -37,6 +37,8 @@ class StoreSettings:
     """A partition of time is halved when its files have more cells. So one compaction can merge all of them."""
     partitions_per_day: int = 1024
     """Partitions are not shorter than this. Longer ones begin at midnight UTC, or divide a day evenly."""
+    page_files: int = 256
+    """A page of the catalog lists at most so many files. Each job writes the pages that it has changed."""
     compact_at_tiers: int = 4
     """Merge flushes when there are this many with about the same number of cells, or smaller ones after a larger one.
     """
@@ -55,6 +57,12 @@ class StoreSettings:
     """Greatest total size of merged flushes. Larger ones are rewritten only to drop deleted points."""
     compacted_max_cells: int = 1 << 25
     """Greatest number of cells of merged flushes. With more, a merge would last so long that memory fills meanwhile."""
+    least_sweep_bytes: int = 32 * MIB
+    """A sweep may write so much for few deleted points, even if that is more than its share of a small store."""
+    index_cache_bytes: int = 64 * MIB
+    """Size of the cache of the indexes of files."""
+    start_files: int = 64
+    """A start verifies the footers of so many of the latest files, and loads their indexes."""
     column_cache_bytes: int = 32 * MIB
     """Size of the cache of decoded columns, for single values and for devices that share a row group."""
     statistics_cache_bytes: int = 8 * MIB

@@ -1,7 +1,6 @@
 """The state of a data group in memory: schema, memory tables, files and deletions. Applies plans."""
 
-from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import partial
 from threading import Lock
 from typing import assert_never
@@ -33,8 +32,11 @@ from iotdb_cluster.storage.timeseries.memory.deletions import (
     without_deleted,
 )
 from iotdb_cluster.storage.timeseries.memory.memtable import RowShape, arrays_of_rows
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.storage.timeseries.read.database import Database, DatabaseView, Indexed, SeriesView
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent
+from iotdb_cluster.storage.timeseries.pins import Pins
+from iotdb_cluster.storage.timeseries.read.database import Database, DatabaseView, SeriesView
 from iotdb_cluster.storage.timeseries.schema.file import SchemaJournal
 from iotdb_cluster.storage.timeseries.schema.shapes import (
     CheckedCells,
@@ -47,6 +49,7 @@ from iotdb_cluster.storage.timeseries.schema.shapes import (
 from iotdb_cluster.storage.timeseries.schema.templates import Measurements
 from iotdb_cluster.storage.timeseries.schema.tree import CheckedLayout, Device, SchemaTree, Series
 from iotdb_cluster.storage.timeseries.schema.widening import after_step, broken_watches
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.backlog import Span
 from iotdb_cluster.types.block import Block, are_inside, database_runs, must_be_divided
 from iotdb_cluster.types.buckets import Buckets, bucket_of
@@ -84,7 +87,8 @@ class StoreState:
     take a view. Nothing is read, decoded or merged under the lock.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, settings: StoreSettings | None = None) -> None:
+        self._settings = settings or StoreSettings()
         self.lock = Lock()
         self.schema = SchemaTree()
         self.databases: dict[str, Database] = {}
@@ -102,14 +106,14 @@ class StoreState:
         self.frozen_bytes = 0
         self.applied_points = 0
         """The points that came by the log since the start, including those that were read back from it."""
-        self.pins: Counter[str] = Counter()
-        """How many views and snapshots may open each file."""
+        self.pins = Pins()
         self.journal = SchemaJournal()
         """The changes of the schema since the last flush began."""
 
-    def restore(self, manifest: Manifest, schema: SchemaTree, indexed: Mapping[str, Indexed]) -> None:
-        """Replace the whole state by that of a manifest. `indexed` maps the paths of its files to their indexes."""
-        databases = {entry.path: Database.of(entry, indexed) for entry in manifest.databases}
+    def restore(self, catalog: Catalog, schema: SchemaTree) -> None:
+        """Replace the whole state by that of a catalog."""
+        manifest = catalog.root
+        databases = {entry.path: Database.of(entry, catalog.file_sets[entry.path]) for entry in manifest.databases}
         self.has_generations |= any(database.generation != OLD_GENERATION for database in databases.values())
         schema.next_created = manifest.next_created
         with self.lock:
@@ -149,7 +153,7 @@ class StoreState:
             case SetStorageGroupPlan():
                 if self.schema.check_new_database(plan.path):
                     with self.lock:
-                        self._add_database(Database(plan.path, generation=generation))
+                        self._add_database(Database(plan.path, FileSet(self._settings), generation=generation))
             case ChangePropertiesPlan():
                 self.schema.check_change(plan)
                 with self.lock:
@@ -177,16 +181,16 @@ class StoreState:
             case _:
                 assert_never(plan)
 
-    def install(self, move: TranslatedMove, indexed: Mapping[str, Indexed]) -> None:
-        """Add the databases of a move, or more buckets of them. `indexed` has their files by path."""
+    def install(self, move: TranslatedMove) -> None:
+        """Add the databases of a move, or more buckets of them."""
+        file_sets = [self._with_moved_files(database) for database in move.databases]
         with self.lock:
-            for database in move.databases:
-                moved = Database.of(database, indexed)
+            for database, files in zip(move.databases, file_sets, strict=True):
                 if (here := self.databases.get(database.path)) is None:
-                    self._add_database(moved)
+                    self._add_database(Database.of(database, files))
                 else:
                     self.active_bytes += here.active.settle()  # the moved deletions must not affect later rows
-                    here.replace_files((), moved.files)
+                    here.files = files
                     # The next expiry makes both parts equal. Until then, none loses a point by the other's time.
                     here.expired = min(here.expired, database.expired)
                     here.device_expiry = here.device_expiry.with_moved(database.device_expiry)
@@ -198,6 +202,13 @@ class StoreState:
             for deletion in move.deletions:
                 self.deletions.add(deletion)
                 self.next_deletion = deletion.number + 1
+                for database in move.databases:
+                    self.databases[database.path].note_deleted(deletion.since, deletion.until)
+
+    def _with_moved_files(self, moved: DatabaseContent) -> FileSet:
+        here = self.databases.get(moved.path)
+        files = FileSet(self._settings) if here is None else here.files
+        return files.replaced((), moved.files)
 
     def drop(self, path: str) -> None:
         """Remove a database with its series and points."""
@@ -207,7 +218,7 @@ class StoreState:
             database = self.databases.pop(path)
             self.active_bytes += database.active.settle()
             self.active_bytes -= sum([block.size_bytes for block in database.active.blocks])
-            self.removable_bytes += database.file_bytes_within(LEAST_TIME, GREATEST_TIME)
+            self.removable_bytes += database.files.size
             self.deletes += 1
             # A flush that is running still writes the frozen points to files.
             self.has_dropped_files |= bool(database.files or database.frozen)
@@ -222,7 +233,7 @@ class StoreState:
     def view(self, path: str) -> SeriesView | None:
         """The current state of a series, or None if it does not exist. For any thread.
 
-        The caller must call `unpin` afterwards. Until then, the files stay on disk.
+        The caller must release the pin on its files afterwards. Until then, they stay on disk.
         """
         device_path, measurement = split_series(path)
         self._join_blocks((device_path,), 1)
@@ -250,13 +261,13 @@ class StoreState:
                 memory=memory,
                 deletions=deletions,
             )
-            self.pins.update(view.pinned)
+            self.pins.add([view.files])
             return view
 
     def database_views(self, devices: Collection[str], series: int) -> list[DatabaseView]:
         """The current state of some devices, one view for each database. Unknown devices are left out.
 
-        `series` is the number of series that will be read. The caller must call `unpin` for each view afterwards.
+        `series` is the number of series that will be read. The caller must release the pin on the files of each view.
         """
         self._join_blocks(devices, series)
         found: dict[str, list[str]] = {}
@@ -274,15 +285,8 @@ class StoreState:
                 concerned = tuple([deletion for deletion in deletions if concerns(deletion, path)])
                 widened = self.schema.widened if self.schema.widened.concerns(members) else NONE_WIDENED
                 views.append(DatabaseView(path, tuple(members), database.files, memory, concerned, widened))
-                self.pins.update(views[-1].pinned)
+                self.pins.add([database.files])
         return views
-
-    def unpin(self, paths: list[str]) -> None:
-        """Release the files of a view. The caller holds the lock."""
-        for path in paths:
-            self.pins[path] -= 1
-            if self.pins[path] <= 0:
-                del self.pins[path]
 
     def matching(self, pattern: Pattern, *, by_alias: bool = False) -> list[Series]:
         """The matching series in any order, with `by_alias` also those whose alias matches.
@@ -441,17 +445,21 @@ class StoreState:
             return  # It comes late. A continuous query may have written older points since.
         until = NOTHING_DELETED if plan.until == LEAST_TIME else plan.until
         if until > database.expired:
-            self._delete(DeletePlan(until, plan.path))
+            self._delete(DeletePlan(until, plan.path), done_until=database.expired)
             # Files that had expired before were counted then.
-            self.removable_bytes -= database.file_bytes_within(LEAST_TIME, database.expired)
+            self.removable_bytes -= database.files.size_within(LEAST_TIME, database.expired)
         number = plan.number or database.device_expiry.number
-        database.expired, database.device_expiry = until, DeviceExpiry(dict(plan.devices), dict(plan.refused), number)
+        before = database.device_expiry
+        expiry = DeviceExpiry(dict(plan.devices), dict(plan.refused), number)
+        database.expired, database.device_expiry = until, expiry
+        has_same_rules = before.times.keys() == expiry.times.keys()
         for rule, time in plan.devices:
             if time > plan.until:
-                self._expire_rule(database.device_expiry, rule, allows_exceptions=plan.allows_exceptions)
+                done_until = expiry.reached_before(rule, before) if has_same_rules else NOTHING_DELETED
+                self._expire_rule(expiry, rule, done_until, allows_exceptions=plan.allows_exceptions)
 
-    def _expire_rule(self, expiry: DeviceExpiry, rule: str, *, allows_exceptions: bool) -> None:
-        """Delete the expired points of a device or pattern.
+    def _expire_rule(self, expiry: DeviceExpiry, rule: str, done_until: int, *, allows_exceptions: bool) -> None:
+        """Delete the expired points of a device or pattern. Those up to `done_until` were deleted before.
 
         Each query pays for each deletion, so a pattern gets only one. Before format 7, a manifest cannot store its
         exceptions, and each device gets a deletion instead.
@@ -462,19 +470,22 @@ class StoreState:
             exceptions = expiry.exceptions_to(rule)
             if allows_exceptions or not exceptions:
                 with self.lock:
-                    self._delete_points(Pattern.parse(above + DEVICES_BELOW), LEAST_TIME, until, None, exceptions)
+                    pattern = Pattern.parse(above + DEVICES_BELOW)
+                    self._delete_points(pattern, LEAST_TIME, until, None, exceptions, done_until)
                 return
         elif rule not in self.schema.devices:
             return
         devices = ((device.path, names) for device, names in self.schema.matching(Pattern.parse(above)))
         for path, device in expiry.expired_paths(rule, devices):
             own = frozenset({bucket_of(device)}) if self.schema.is_series_and_node(path) else None
-            self._delete(DeletePlan(until, path), own)
+            self._delete(DeletePlan(until, path), own, done_until)
 
-    def _delete(self, plan: DeletePlan, buckets: Buckets | None = None) -> list[Database]:
+    def _delete(
+        self, plan: DeletePlan, buckets: Buckets | None = None, done_until: int = NOTHING_DELETED
+    ) -> list[Database]:
         pattern = Pattern.parse(plan.path)
         with self.lock:
-            return self._delete_points(pattern, plan.first, plan.time, buckets)
+            return self._delete_points(pattern, plan.first, plan.time, buckets, done_until=done_until)
 
     def delete_series(self, path: str, buckets: Buckets | None, *, is_release: bool = False) -> None:
         """A release also deletes whole rows of devices that have no series left. They would hide rows that return."""
@@ -492,14 +503,20 @@ class StoreState:
         until: int,
         buckets: Buckets | None,
         exceptions: frozenset[str] = frozenset(),
+        done_until: int = NOTHING_DELETED,
     ) -> list[Database]:
-        """Add a deletion, which is applied when points are read, joined or flushed. Return the affected databases."""
+        """Add a deletion, which is applied when points are read, joined or flushed. Return the affected databases.
+
+        An expiry repeats its deletion with a later time. `done_until` keeps each flush from counting all older files.
+        """
         databases = [database for path, database in self.databases.items() if pattern.may_match_below(nodes_of(path))]
         for database in databases:
             # All waiting rows share the number of the last deletion before them, so they must not span this one.
             self.active_bytes += database.active.settle()
+            if done_until < until:
+                database.note_deleted(max(since, done_until + 1), until)
             if is_prefix(pattern.path, database.path) and buckets is None:
-                self.removable_bytes += database.file_bytes_within(since, until)
+                self.removable_bytes += database.files.size_within(since, until)
         if any(database.has_points(until, since) for database in databases):
             self.deletions.add(Deletion(self.next_deletion, pattern.path, until, since, buckets, exceptions))
             self.next_deletion += 1

@@ -3,21 +3,20 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import chain
 from math import inf
 
 import pyarrow as pa
 
 from iotdb_cluster.errors import Busy, Corruption, FileDamaged, StorageGroupUnknown
 from iotdb_cluster.storage.columns.widening import NONE_WIDENED
-from iotdb_cluster.storage.timeseries.jobs.check import current_manifest, verify_manifest
-from iotdb_cluster.storage.timeseries.jobs.choice import Choice, Chooser, next_split, undamaged
+from iotdb_cluster.storage.timeseries.jobs.choice import Chooser, Usable, mixed_files, next_split
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob, CompactionTask
 from iotdb_cluster.storage.timeseries.jobs.flush import DatabaseToFlush, FlushJob, FlushTask, Job, StoreDirectory
-from iotdb_cluster.storage.timeseries.jobs.format_1 import migrate
 from iotdb_cluster.storage.timeseries.jobs.leftovers import STAGED_DIRECTORY, remove_leftovers
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging
+from iotdb_cluster.storage.timeseries.jobs.opening import open_catalog, with_latest_indexes
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim
 from iotdb_cluster.storage.timeseries.jobs.snapshots import (
     InstallJob,
@@ -26,20 +25,21 @@ from iotdb_cluster.storage.timeseries.jobs.snapshots import (
     restricted,
     snapshot_of,
 )
+from iotdb_cluster.storage.timeseries.jobs.survey import Survey, SurveyJob, SurveyTask
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, read_page, verify_root
 from iotdb_cluster.storage.timeseries.parquet.catalog_health import CatalogHealth
-from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, MANIFEST_VERSION, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import (
     WAY_OUT,
     FileAccess,
     ReadCache,
-    load_index,
     verified_blocks,
-    verify_footer,
 )
-from iotdb_cluster.storage.timeseries.read.database import Database, Indexed
+from iotdb_cluster.storage.timeseries.pins import Pin, Retired
+from iotdb_cluster.storage.timeseries.read.database import NO_FILES, Database
 from iotdb_cluster.storage.timeseries.schema.file import (
     Change,
     frozen_schema,
@@ -53,9 +53,10 @@ from iotdb_cluster.storage.timeseries.store_moves import MoveOffer, StoreMoves, 
 from iotdb_cluster.storage.timeseries.store_reads import StoreReads
 from iotdb_cluster.storage.timeseries.store_space import StoreSpace
 from iotdb_cluster.types.buckets import Buckets, BucketSplit
-from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.disk import Disk, WaitingSpace
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
+from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId, LogIndex
 from iotdb_cluster.types.plans import Plan
 
@@ -63,6 +64,9 @@ Submit = Callable[[Callable[[], None]], None]
 
 _DELETES_IN_MEMORY = 256
 """The store asks for a flush after this many deletes."""
+
+_SURVEY_ROOM_BYTES = 16 * MIB
+"""With less room, a survey leaves its facts to the catalog of the next job."""
 
 
 class GroupStore(StoreReads):
@@ -75,27 +79,27 @@ class GroupStore(StoreReads):
     a restart reads them from the log.
     """
 
-    def __init__(self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, manifest: Manifest) -> None:
+    def __init__(self, disk: Disk, directory: str, settings: StoreSettings, submit: Submit, catalog: Catalog) -> None:
         """Make an empty store. Use `open` instead."""
         self._place = StoreDirectory(disk, directory, settings)
         opened = OpenedFiles(disk, directory, settings.opened_files_bytes, self._place.health)
         caches = ReadCache(settings.column_cache_bytes), ReadCache(settings.statistics_cache_bytes)
-        super().__init__(FileAccess(opened, *caches))
+        super().__init__(FileAccess(opened, *caches, ReadCache(settings.index_cache_bytes)), settings)
         self.memtable_limit_bytes = settings.memtable_limit_bytes
         """May be changed at any time."""
         self._submit = submit
-        self._manifest = manifest
-        self._indexed: dict[str, Indexed] = {}
-        """The files of the manifest by their paths in the directory."""
+        self._catalog = catalog
+        self._files = {file.directory_path: file for file in catalog.files}
+        """The files of the catalog by their paths in the directory."""
         self._widened = NONE_WIDENED
         """The widened series according to the manifest."""
-        self._applied = manifest.covered
+        self._applied = catalog.root.covered
         self._job: Job | None = None
         self._is_flush_requested = False
-        self._chooser = Chooser(settings)
+        self._chooser = Chooser(settings, self._access.cached_index)
         self._compaction_room = inf
         self._needs_split = False
-        self.space = StoreSpace(self._place, self._state, lambda: self._manifest)
+        self.space = StoreSpace(self._place, self._state, lambda: self._catalog)
         self._moves = StoreMoves(self._place)
 
     @classmethod
@@ -105,20 +109,23 @@ class GroupStore(StoreReads):
         """Open the store in a directory. It is empty if the directory does not exist. An older format is converted.
 
         `submit` runs small tasks in the background, such as the removal of files. Raise `Corruption` with file and
-        offset if the manifest, the schema or the footer of a file is damaged. `check_files` reads the rest.
+        offset if the catalog, the schema or the footer of a recent file is damaged, or if a file is missing.
+        `check_files` reads the rest.
         The files must cover the entry `at_least`, because the log has dropped it.
         """
         # Each request has a thread of its own, so the thread pools of pyarrow would be idle.
         pa.set_cpu_count(1)
-        manifest = current_manifest(disk, directory, at_least)
-        if manifest.version != MANIFEST_VERSION:
-            remove_leftovers(disk, directory, manifest)
-            manifest = migrate(StoreDirectory(disk, directory, settings), manifest)
-        store = cls(disk, directory, settings, submit, manifest)
-        store._load(manifest)
+        catalog = open_catalog(StoreDirectory(disk, directory, settings), at_least)
+        store = cls(disk, directory, settings, submit, catalog)
+        store._load()
         # This comes last, because a rescue may need the files that the manifest of a damaged store does not name.
-        remove_leftovers(disk, directory, manifest)
+        remove_leftovers(disk, directory, catalog.root, [*store._files, *catalog.other_paths])
         return store
+
+    @property
+    def _manifest(self) -> Manifest:
+        """The root of the catalog. It has no files."""
+        return self._catalog.root
 
     @property
     def covered(self) -> EntryId:
@@ -194,26 +201,26 @@ class GroupStore(StoreReads):
     def damage(self) -> Corruption | None:
         """The damage of a file that the store needs, if one was found since the start."""
         found = self._place.health.damaged
-        return next((damage for path, damage in list(found.items()) if path in self._indexed), None)
+        return next((damage for path, damage in list(found.items()) if path in self._files), None)
 
     def data_file(self, path: str) -> DataFile | None:
         """The file that the manifest names at this path in the directory, if any. For any thread."""
-        indexed = self._indexed.get(path)
-        return None if indexed is None else indexed[0]
+        return self._files.get(path)
 
     def note_damage(self, path: str, why: str) -> None:
         """A file turned out to be damaged while another node read it."""
-        if path in self._indexed:
+        if path in self._files:
             self._access.opened.note_damage(path, Corruption(f"{self._place.directory}/{path}", 0, why, WAY_OUT))
 
     def check_files(self) -> Iterator[None]:
         """Compare all files with their checksums, one block at each step, for any thread. See `damage` afterwards."""
-        for path, (file, _) in self._indexed.items():
+        for file in self._catalog.files:
+            path = file.directory_path
             try:
                 yield from verified_blocks(self._place.disk, f"{self._place.directory}/{path}", file)
             except Corruption as damage:
                 # A file that was merged with others meanwhile is missing.
-                if path in self._indexed:
+                if path in self._files:
                     self._access.opened.note_damage(path, damage)
             else:
                 self._access.opened.note_checked(path)
@@ -223,16 +230,18 @@ class GroupStore(StoreReads):
         return self._place.catalog
 
     def catalog_checks(self) -> Iterator[Callable[[], object]]:
-        """Functions for any thread that raise `Corruption` if the manifest or the schema file is damaged."""
+        """Functions for any thread that raise `Corruption` if the catalog or the schema file is damaged."""
         disk, directory = self._place.disk, self._place.directory
         if self.covered != BEFORE_FIRST:
-            yield partial(verify_manifest, disk, directory)
+            yield partial(verify_root, disk, directory)
+        for page in self._catalog.page_files.values():
+            yield partial(read_page, disk, directory, page, uncached=True)
         if self._manifest.schema is not None:
             yield partial(read_schema_file, disk, directory, self._manifest.schema, uncached=True)
 
     def note_catalog_damage(self, damage: Corruption) -> None:
-        """Let the next flush write the manifest and the schema file anew, unless one has replaced the file since."""
-        if damage.path.removeprefix(f"{self._place.directory}/") in (MANIFEST_FILE, *self._manifest.paths):
+        """Let the next flush write the catalog and the schema file anew, unless one has replaced the file since."""
+        if damage.path.removeprefix(f"{self._place.directory}/") in (MANIFEST_FILE, *self._catalog.other_paths):
             self.catalog.note_damage(damage)
 
     # -- jobs
@@ -267,9 +276,9 @@ class GroupStore(StoreReads):
         return self._needs_split
 
     def _look_for_mixed_files(self) -> None:
-        splits = self._place.splits
-        files = {path: [each for each in self._indexed.values() if each[0].database == path] for path in splits}
-        self._needs_split = next_split(files, splits, inf) is not None
+        file_sets, splits = self._catalog.file_sets, self._place.splits
+        mixed = (file for path in splits for file in mixed_files(file_sets.get(path, NO_FILES), splits[path]))
+        self._needs_split = next(mixed, None) is not None
 
     def begin_flush(self, covered: EntryId, context: bytes) -> FlushJob:
         """Begin to write everything applied so far to files. New points go to new memory tables.
@@ -287,11 +296,15 @@ class GroupStore(StoreReads):
             state.deletes = state.removable_bytes = 0
             state.has_dropped_files = False
         self._is_flush_requested = False
-        self._chooser.note_flush(base.next_version)
+        self._chooser.note_flush(base.next_version, self.space.file_bytes)
         owners = {path: state.databases[path] for path in sorted(state.databases)}
-        databases = tuple(DatabaseToFlush(it.path, it.files, it.frozen, it.bare_content()) for it in owners.values())
+        databases = tuple(
+            DatabaseToFlush(it.path, it.files, it.frozen, it.take_deleted_spans()) for it in owners.values()
+        )
         schema_changes: Iterable[Change] = state.journal.take()
+        page_files = self._catalog.page_files
         if repaired := self.catalog.damage:
+            page_files = {}
             base = replace(base, schema=None)
             schema_changes = frozen_schema(state.schema)
         task = FlushTask(
@@ -299,6 +312,7 @@ class GroupStore(StoreReads):
                 base,
                 covered=covered,
                 context=context,
+                databases=tuple(database.bare_content() for database in owners.values()),
                 deletions=state.deletions.all(),
                 next_version=base.next_version + 1,
                 next_deletion=state.next_deletion,
@@ -306,33 +320,34 @@ class GroupStore(StoreReads):
                 ended_moves=self._moves.ended,
                 format=self._place.settings.format,
             ),
+            page_files=page_files,
             databases=databases,
             schema_changes=schema_changes,
             repaired=repaired,
             version=base.next_version,
             widened=state.schema.widened,
         )
-        job = FlushJob(self._place, task, lambda: self._finish_flush(task, owners), self._end_job)
+        job = FlushJob(self._place, task, self._access, lambda: self._finish_flush(task, owners), self._end_job)
         self._job = job
         return job
 
     def _finish_flush(self, task: FlushTask, owners: Mapping[str, Database]) -> None:
-        assert task.manifest is not None
+        assert task.catalog is not None
         state = self._state
         with state.lock:
             for flushed in task.databases:
-                owners[flushed.path].replace_files(flushed.files, task.files[flushed.path])
+                owners[flushed.path].replace_files(flushed.files, task.catalog.file_sets[flushed.path])
                 owners[flushed.path].frozen = MemoryTable()
             state.frozen_bytes = 0
-            self._keep_needed_deletions(task.manifest)
-        self._adopt(task.manifest, {entry[0].directory_path: entry for files in task.files.values() for entry in files})
+            self._keep_needed_deletions(task.catalog.root)
+        self._adopt(task.catalog)
         self._widened = task.widened
         self.catalog.note_rewritten(task.repaired)
         self._submit(task.forget_memory)
 
     def begin_sweep(self) -> None:
         """Let the next folds take all late and deleted points, however few they are."""
-        self._chooser.folds.begin_sweep()
+        self._chooser.begin_sweep(self.space.file_bytes)
 
     def begin_compaction(
         self,
@@ -341,8 +356,10 @@ class GroupStore(StoreReads):
         *,
         may_fold: bool = False,
         only_splits: bool = False,
-    ) -> CompactionJob | None:
+    ) -> Job | None:
         """Begin to merge files or to drop deleted points. None if it is not worth the work; see `Chooser`.
+
+        The job may be a survey that the choice needs first. So call this again after each job.
 
         Old and new files exist together for a while, so files of more than `most_bytes` in total are not chosen. The
         job stops without an effect if `should_stop` returns true, or if memory reaches twice its limit; for a split,
@@ -350,25 +367,26 @@ class GroupStore(StoreReads):
         """
         self._check_idle()
         self._compaction_room = most_bytes
-        usable = self._usable_files()
-        settings, deletions = self._place.settings, self._manifest.deletions
+        usable, splits = self._usable_databases(), self._place.splits
         if only_splits:
-            choice = next_split(usable, self._place.splits, most_bytes)
+            choice = next_split(usable, splits, most_bytes)
         else:
-            choice = self._chooser.choose(
-                usable, settings, deletions, most_bytes, self._place.splits, may_fold=may_fold
-            )
+            choice = self._chooser.choose(usable, self._place.settings, most_bytes, splits, may_fold=may_fold)
+        if isinstance(choice, Survey):
+            return self._begin_survey(choice, has_room=most_bytes >= _SURVEY_ROOM_BYTES)
         return None if choice is None else self._begin_chosen(choice, lambda next_bytes: should_stop())
 
-    def begin_reclaim(self, reclaim: Reclaim, room_bytes: Callable[[], float]) -> CompactionJob | None:
+    def begin_reclaim(self, reclaim: Reclaim, room_bytes: Callable[[], float]) -> Job | None:
         """Like `begin_compaction`, but only to free the space of deleted points; see `Reclaimer`.
 
         The job stops without an effect before a write that is larger than `room_bytes`.
         """
         self._check_idle()
-        choice = self.space.choose_reclaim(chain.from_iterable(self._usable_files().values()), reclaim)
+        choice = self.space.choose_reclaim(self._usable_databases(), reclaim)
         if choice is None:
             return None
+        if isinstance(choice, Survey):
+            return self._begin_survey(choice, has_room=False)
 
         def should_stop(next_bytes: int) -> bool:
             if is_stopped := next_bytes > room_bytes():
@@ -377,74 +395,108 @@ class GroupStore(StoreReads):
 
         return self._begin_chosen(choice, should_stop)
 
-    def _usable_files(self) -> dict[str, Sequence[Indexed]]:
-        """The files that may be compacted. While a move is new, the manifest does not name its files yet."""
-        return {
-            path: undamaged(database.files, self._place.health.damaged)
-            for path, database in self._state.databases.items()
-            if self._moves.are_named(database.files)
-        }
+    def waiting_space(self, reclaim: Reclaim) -> Iterator[WaitingSpace]:
+        """The space that deleted points still take, and why. For any thread."""
+        with self._state.lock:
+            databases = list(self._state.databases.values())
+        return self.space.waiting(self._without_damage(databases), reclaim)
+
+    def _usable_databases(self) -> list[Usable]:
+        """The databases that may be compacted. While a move is new, the catalog does not name its files yet."""
+        unnamed = self._moves.unnamed_databases
+        databases = self._state.databases
+        return self._without_damage([databases[path] for path in sorted(databases) if path not in unnamed])
+
+    def _without_damage(self, databases: Iterable[Database]) -> list[Usable]:
+        """Only the files that are newer than all damaged ones of their database may be compacted."""
+        least_versions: dict[str, float] = {}
+        for file in filter(None, map(self._files.get, list(self._place.health.damaged))):
+            least_versions[file.database] = max(file.version + 1, least_versions.get(file.database, -inf))
+        return [Usable(database, least_versions.get(database.path, -inf)) for database in databases]
+
+    def _begin_survey(self, survey: Survey, *, has_room: bool) -> SurveyJob:
+        owner = self._state.databases[survey.database]
+        before = owner.files
+        may_save = has_room and supports(self._place.settings.format, Feature.STORED_PARTITIONS)
+        task = SurveyTask(self._catalog, survey, before, may_save)
+
+        def finish() -> None:
+            self._chooser.note_surveyed(task.indexes)
+            catalog = task.catalog or task.base.with_files(survey.database, task.files)
+            with self._state.lock:
+                owner.replace_files(before, task.files)
+                self._keep_needed_deletions(catalog.root)
+            self._adopt(catalog)
+
+        job = SurveyJob(self._place, task, self._access.index_of, finish, self._end_job)
+        self._job = job
+        return job
 
     def _begin_chosen(self, choice: Choice, should_stop: Callable[[int], bool]) -> CompactionJob:
         state = self._state
         owner = state.databases[choice.database]
-        task = CompactionTask(self._manifest, choice, self._widened)
-        before = owner.files
+        task = CompactionTask(self._catalog, owner.files, choice, self._widened)
         stop_at_memory_bytes = (4 if choice.is_split else 2) * self.memtable_limit_bytes
         job = CompactionJob(
             self._place,
             task,
-            on_finish=lambda: self._finish_compaction(task, owner, before),
+            self._access,
+            on_finish=lambda: self._finish_compaction(task, owner),
             on_end=self._end_job,
             should_stop=lambda next_bytes: state.active_bytes > stop_at_memory_bytes or should_stop(next_bytes),
         )
         self._job = job
         return job
 
-    def _finish_compaction(self, task: CompactionTask, owner: Database, before: tuple[Indexed, ...]) -> None:
-        if task.manifest is None:
+    def _finish_compaction(self, task: CompactionTask, owner: Database) -> None:
+        if task.catalog is None:
             is_memory_full = self._state.active_bytes > self.memtable_limit_bytes
             self._chooser.note_stopped(task.choice, is_memory_full=is_memory_full)
             return
         self._chooser.note_done(task.choice, task.written)
-        written = {file.directory_path: (file, index) for file, index in task.written}
         with self._state.lock:
-            known = {file.directory_path: (file, index) for file, index in owner.files} | written
-            owner.replace_files(before, [known[each.directory_path] for each in task.files])
-            self._keep_needed_deletions(task.manifest)
-        self._adopt(task.manifest, written)
+            owner.replace_files(task.files, task.catalog.file_sets[owner.path])
+            self._keep_needed_deletions(task.catalog.root)
+        self._adopt(task.catalog)
 
     def _keep_needed_deletions(self, manifest: Manifest) -> None:
         """Forget the deletions that the manifest no longer needs. Newer ones stay."""
         later = [d for d in self._state.deletions.all() if d.number >= manifest.next_deletion]
         self._state.deletions = DeletionList((*manifest.deletions, *later))
 
-    def _adopt(self, manifest: Manifest, added: Mapping[str, Indexed]) -> None:
-        """Replace the current manifest by a new durable one. Remove files that only the old one names."""
-        before = {**self._indexed, **self._moves.take_covered(manifest)}
-        known = {**before, **added}
-        unneeded = {*before, *self._manifest.paths} - {*manifest.paths}
+    def _adopt(self, catalog: Catalog) -> None:
+        """Replace the catalog by one whose list of files is durable. Remove files that only the old one names."""
+        old = self._catalog
+        before = {file.directory_path: file for file in self._moves.take_covered(catalog.root)}
+        after: dict[str, DataFile] = {}
+        for path in old.file_sets.keys() | catalog.file_sets.keys():
+            removed, added = catalog.file_sets.get(path, NO_FILES).changes_since(old.file_sets.get(path, NO_FILES))
+            before |= {file.directory_path: file for file in removed}
+            after |= {file.directory_path: file for file in added}
+        self._files.update(after)
+        gone = [file for file in before.values() if file not in catalog.file_sets.get(file.database, NO_FILES)]
+        for file in gone:
+            self._files.pop(file.directory_path, None)
+        retired: list[Retired] = [*gone, *(old.other_paths - catalog.other_paths)]
         with self._state.lock:
-            self.space.unneeded |= {path: before[path][0].size if path in before else 0 for path in unneeded}
-            self._indexed = {file.directory_path: known[file.directory_path] for file in manifest.files}
-            self._manifest = manifest
+            self._catalog = catalog
+            self._state.pins.retire(retired)
         self._look_for_mixed_files()
-        self._remove_unneeded()
-        remove = self._moves.remover(manifest, frozenset(self._indexed.keys() | self.space.unneeded.keys()))
+        self._unpin(())
+        remove = self._moves.remover(catalog.root, self._kept_paths)
         if remove is not None:
             self._submit(remove)
 
-    def _remove_unneeded(self) -> None:
+    def _kept_paths(self) -> set[str]:
         with self._state.lock:
-            while self._forgotten:
-                self._state.unpin(self._forgotten.popleft())
-            free = self.space.take_removable()
-        if free:
-            self._submit(lambda: self._remove_files(free))
+            held = self._state.pins.waiting_paths
+        return held | self._files.keys()
 
     def _remove_files(self, paths: list[str]) -> None:
         for path in paths:
             self._access.opened.forget(path)
+            self._access.indexes.forget(path)
+            self._place.health.unchecked.discard(path)
             self._place.empty_directories.remove_file(self._place.disk, self._place.directory, path)
 
     def _end_job(self) -> None:
@@ -454,13 +506,15 @@ class GroupStore(StoreReads):
         if self._job is not None:
             raise Busy("a flush or compaction of this group is running")
 
-    def _unpin(self, paths: list[str]) -> None:
+    def _unpin(self, pins: Sequence[Pin]) -> None:
         """Release the files of a view or snapshot, and remove those that are no longer needed."""
         with self._state.lock:
-            self._state.unpin(paths)
-            is_due = not self.space.unneeded.keys().isdisjoint(paths)
-        if is_due:
-            self._remove_unneeded()
+            self._state.pins.release(pins)
+            while self._forgotten:
+                self._state.pins.release(self._forgotten.popleft())
+            free = self._state.pins.take_free()
+        if free:
+            self._submit(lambda: self._remove_files(free))
 
     # -- snapshots
 
@@ -470,25 +524,26 @@ class GroupStore(StoreReads):
         Raise `FileDamaged` while the schema file is damaged.
         """
         with self._state.lock:
-            manifest, indexed = self._manifest, self._indexed
-            if databases is not None:
-                manifest = restricted(manifest, set(databases))
-            manifest = manifest if with_series else replace(manifest, schema=None)
-            self._state.pins.update(manifest.paths)
+            catalog = self._catalog
+            root = catalog.root if databases is None else restricted(catalog.root, set(databases))
+            root = root if with_series else replace(root, schema=None)
+            pins = tuple(catalog.file_sets[database.path] for database in root.databases)
+            self._state.pins.add([*pins, *root.paths])
+        manifest = replace(catalog, root=root).plain()
         if manifest.schema is not None:
             try:
                 schema = load_schema(self._place.disk, self._place.directory, manifest.schema)
             except Corruption as damage:
                 self.note_catalog_damage(damage)
-                self._unpin(manifest.paths)
+                self._unpin([*pins, *root.paths])
                 raise FileDamaged(f"{damage.path} is damaged. The node writes it again; then retry") from damage
             with_runs = tuple(replace(each, runs=runs_in(schema, each.path)) for each in manifest.databases)
-            self._unpin([manifest.schema.name])
+            self._unpin(root.paths)
             manifest = replace(manifest, databases=with_runs, schema=None)
-        return snapshot_of(manifest, self._place.directory, indexed)
+        return snapshot_of(manifest, self._place.directory, self._access, pins)
 
     def release(self, snapshot: StoreSnapshot) -> None:
-        self._unpin([file.directory_path for file in snapshot.files])
+        self._unpin(snapshot.pins)
 
     def stage_directory(self, name: str) -> str:
         """The directory for the files of a received snapshot. They may arrive over several starts."""
@@ -510,7 +565,7 @@ class GroupStore(StoreReads):
         self._check_idle()
         next_file = max(self._manifest.next_file, received.next_file)
         task = InstallTask(received, dict(staged), next_file, self._moves.ended)
-        job = InstallJob(self._place, task, lambda: self._finish_install(task), self._end_job)
+        job = InstallJob(self._place, task, self._access, lambda: self._finish_install(task), self._end_job)
         self._job = job
         return job
 
@@ -523,20 +578,20 @@ class GroupStore(StoreReads):
             job.finish()
 
     def _finish_install(self, task: InstallTask) -> None:
-        assert task.manifest is not None and task.indexed is not None and task.schema is not None
-        self._state.restore(task.manifest, task.schema, task.indexed)
-        self._applied = task.manifest.covered
+        assert task.catalog is not None and task.schema is not None
+        self._state.restore(task.catalog, task.schema)
+        self._applied = task.catalog.root.covered
         self._widened = task.schema.widened
-        self._adopt(task.manifest, task.indexed)
-        # The next flush counts deleted rows, and removes the files of a move that ended during the install.
-        self._is_flush_requested = bool(self._moves.ended or task.manifest.deletions)
+        self._adopt(task.catalog)
+        # The next flush removes the files of a move that ended during the install.
+        self._is_flush_requested = bool(self._moves.ended)
 
     # -- moves
 
     def check_split(self, parts: Mapping[str, Buckets | None]) -> None:
         """Raise like `own_files` while these buckets of databases share files with others. For any thread."""
         if any(parts.values()):
-            own_files(self._indexed.values(), parts, self._compaction_room)
+            own_files(self._catalog.files, parts, self._compaction_room)
 
     def offer_move(self, parts: Mapping[str, Buckets | None], *, is_final: bool = True) -> MoveOffer:
         """Databases, or buckets of them, at `covered`. Their files stay until `release(offer.snapshot)`.
@@ -606,15 +661,8 @@ class GroupStore(StoreReads):
         """Remove the whole directory. The store must not be used afterwards."""
         self._place.disk.remove_directory(self._place.directory)
 
-    def _load(self, manifest: Manifest) -> None:
-        disk, directory = self._place.disk, self._place.directory
-        indexed: dict[str, Indexed] = {}
-        for file in manifest.files:
-            verify_footer(disk, f"{directory}/{file.directory_path}", file)
-            self._place.health.unchecked.add(file.directory_path)
-            indexed[file.directory_path] = (file, load_index(disk, directory, file))
-        self._state.restore(manifest, load_schema(disk, directory, manifest.schema), indexed)
-        self._indexed = indexed
+    def _load(self) -> None:
+        self._catalog = with_latest_indexes(self._catalog, self._access, self._place.settings.start_files)
+        self._place.health.unchecked.update(self._files)
+        self._state.restore(self._catalog, load_schema(self._place.disk, self._place.directory, self._manifest.schema))
         self._widened = self._state.schema.widened
-        # Only a flush counts deleted rows, which decides what is compacted.
-        self._is_flush_requested = bool(manifest.deletions)

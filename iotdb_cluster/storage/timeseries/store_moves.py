@@ -15,6 +15,7 @@ from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
 from iotdb_cluster.storage.timeseries.jobs.format_1 import converted_move
 from iotdb_cluster.storage.timeseries.jobs.move_content import (
     MoveContent,
+    TranslatedMove,
     check_narrow,
     move_content_of,
     of_buckets,
@@ -22,10 +23,10 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import (
 )
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, recorded_moves
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
-from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DatabaseContent, DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
-from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, surveyed, uncounted
 from iotdb_cluster.storage.timeseries.schema.file import runs_in
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.storage.timeseries.state import StoreState
@@ -45,7 +46,7 @@ class MoveOffer:
     @classmethod
     def of(cls, snapshot: StoreSnapshot, parts: Mapping[str, Buckets | None], schema: SchemaTree) -> "MoveOffer":
         """Raises `Busy` while the buckets share files with others."""
-        own = own_files([(each.file, each.index) for each in snapshot.files], parts).__contains__
+        own = own_files(snapshot.manifest.files, parts).__contains__
         content = of_buckets(move_content_of(snapshot.manifest, snapshot.databases), parts)
         databases = tuple(
             replace(each, files=tuple(filter(own, each.files)), runs=runs_in(schema, each.path, parts[each.path]))
@@ -54,17 +55,19 @@ class MoveOffer:
         return cls(replace(content, databases=databases), snapshot)
 
 
-def own_files(files: Iterable[Indexed], parts: Mapping[str, Buckets | None], room: float = inf) -> set[DataFile]:
+def own_files(files: Iterable[DataFile], parts: Mapping[str, Buckets | None], room: float = inf) -> set[DataFile]:
     """The files of some buckets of databases. Raise `Busy` if one of them has other buckets, too.
 
     Raise `DiskNearlyFull` if it is larger than `room`. It will not be split, so the move should take another source.
     """
     found = set()
-    for file, index in files:
-        buckets = parts.get(file.database, frozenset())
-        if index.lies_in(buckets):
+    for file in (file for file in files if file.database in parts):
+        buckets = parts[file.database]
+        if buckets is None or (file.facts is not None and file.facts.shares.lie_in(buckets)):
             found.add(file)
-        elif buckets and not buckets.isdisjoint(index.buckets):
+        elif file.facts is None:
+            raise Busy(f"the files of {file.database} are still being read to find their buckets")
+        elif not buckets.isdisjoint(file.facts.shares.buckets):
             raise (Busy if file.size <= room else DiskNearlyFull)(
                 f"the files of {file.database} are still being divided for the move; "
                 f"one of them needs {-(-file.size // MIB)} MB of disk above half of disk_reserve_mb"
@@ -88,6 +91,17 @@ def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> li
     return living
 
 
+def _with_facts(move: TranslatedMove, facts: Mapping[str, FileFacts | None]) -> TranslatedMove:
+    """A survey will count the rows that the deletions of the move hide."""
+
+    def completed(file: DataFile) -> DataFile:
+        file = replace(file, facts=facts[file.directory_path])
+        return uncounted(file) if hiding_in(file, move.deletions) else file
+
+    databases = [replace(database, files=tuple(map(completed, database.files))) for database in move.databases]
+    return replace(move, databases=tuple(databases))
+
+
 class StoreMoves:
     """The moves of one store. Only `staging` and `prepare` may run outside of the runtime's thread."""
 
@@ -97,9 +111,9 @@ class StoreMoves:
         self._directory = place.directory
         self._converted: dict[MoveContent, MoveContent] = {}
         self._conversion_lock = Lock()
-        self._indexes: dict[int, Mapping[str, FileIndex]] = {}
-        """For each prepared move the indexes of its files, by their paths in the directory."""
-        self._installed: dict[str, tuple[Indexed, LogIndex]] = {}
+        self._facts: dict[int, Mapping[str, FileFacts | None]] = {}
+        """For each prepared move the facts of its files, by their paths in the directory."""
+        self._installed: dict[str, tuple[DataFile, LogIndex]] = {}
         """Files that no manifest names yet, by their paths in the directory, each with the index of its install entry.
         """
         self._ended: set[int] = set()
@@ -119,7 +133,7 @@ class StoreMoves:
     def prepare(self, move: int, content: MoveContent) -> None:
         """Read the indexes of all files in advance, so that the install is fast. The files must be complete."""
         check_narrow(content)
-        self._indexes[move] = self._indexes_of(move, self._current(move, content))
+        self._facts[move] = self._facts_of(move, self._current(move, content))
 
     def _current(self, move: int, content: MoveContent) -> MoveContent:
         """The content in the current format. A move of format 1 is converted once."""
@@ -141,45 +155,47 @@ class StoreMoves:
         content = self._current(move, replace(content, databases=new, deletions=deletions))
         result = translated(content, move, here.next_deletion, here.schema.next_created)
         files = [file for database in result.databases for file in database.files]
-        known = self._indexes.pop(move, {})
+        known = self._facts.pop(move, {})
         if any(file.directory_path not in known for file in files):
-            known = self._indexes_of(move, content)
-        indexed = {file.directory_path: (file, known[file.directory_path]) for file in files}
-        here.install(result, indexed)
-        self._installed.update({path: (entry, at) for path, entry in indexed.items()})
+            known = self._facts_of(move, content)
+        result = _with_facts(result, known)
+        here.install(result)
+        self._installed.update({file.directory_path: (file, at) for each in result.databases for file in each.files})
 
-    def _indexes_of(self, move: int, content: MoveContent) -> Mapping[str, FileIndex]:
-        found: dict[str, FileIndex] = {}
+    def _facts_of(self, move: int, content: MoveContent) -> Mapping[str, FileFacts | None]:
+        found: dict[str, FileFacts | None] = {}
         for database in translated(content, move, 1, 1).databases:
             for file in database.files:
                 verify_file(self._disk, f"{self._directory}/{file.directory_path}", file)
-                found[file.directory_path] = load_index(self._disk, self._directory, file)
+                index = load_index(self._disk, self._directory, file)
+                found[file.directory_path] = surveyed(replace(file, facts=None), index).facts
         return found
 
-    def are_named(self, files: Iterable[Indexed]) -> bool:
-        """False if one of them was installed, and no manifest names it yet."""
-        return not self._installed or self._installed.keys().isdisjoint(file.directory_path for file, _ in files)
+    @property
+    def unnamed_databases(self) -> set[str]:
+        """The databases with installed files that no manifest names yet."""
+        return {file.database for file, _ in self._installed.values()}
 
-    def take_covered(self, manifest: Manifest) -> dict[str, Indexed]:
+    def take_covered(self, manifest: Manifest) -> list[DataFile]:
         """Remove and return the files whose install entry a new manifest covers. It names those that are needed."""
-        covered = {path: entry for path, (entry, at) in self._installed.items() if at <= manifest.covered.index}
-        for path in covered:
-            del self._installed[path]
+        covered = [file for file, at in self._installed.values() if at <= manifest.covered.index]
+        for file in covered:
+            del self._installed[file.directory_path]
         return covered
 
     def end(self, move: int) -> None:
         """The end of a move was applied. Its staged files are removed after the next manifest."""
-        self._indexes.pop(move, None)
+        self._facts.pop(move, None)
         self._ended.add(move)
         MoveContent.decode.cache_clear()
 
-    def remover(self, manifest: Manifest, kept: frozenset[str]) -> Callable[[], None] | None:
+    def remover(self, manifest: Manifest, kept: Callable[[], set[str]]) -> Callable[[], None] | None:
         """A function that removes the files of moves whose end a durable manifest covers; None if there are none."""
         over = sorted(self._ended.intersection(manifest.ended_moves))
         if not over:
             return None
         self._ended.difference_update(over)
-        every = kept | self._installed.keys()
+        every = frozenset(kept() | self._installed.keys())
 
         def remove() -> None:
             for move in over:

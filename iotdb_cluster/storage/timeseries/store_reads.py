@@ -2,7 +2,7 @@
 
 import weakref
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import TypeVar
 
@@ -14,6 +14,7 @@ from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryBlock, WaitingRows
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
+from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Database, SeriesView
 from iotdb_cluster.storage.timeseries.read.database_reader import DatabaseReader
 from iotdb_cluster.storage.timeseries.read.device_scan import DeviceScanner
@@ -22,6 +23,7 @@ from iotdb_cluster.storage.timeseries.read.series_reader import SeriesReader, la
 from iotdb_cluster.storage.timeseries.schema.crowds import Crowd, crowds
 from iotdb_cluster.storage.timeseries.schema.listing import Listed, Listing, listed
 from iotdb_cluster.storage.timeseries.schema.tree import DeviceKinds
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.types.devices import DeviceScan
 from iotdb_cluster.types.filters import Filter
@@ -45,12 +47,12 @@ Found = TypeVar("Found")
 class StoreReads:
     """The reading half of `GroupStore`."""
 
-    def __init__(self, access: FileAccess) -> None:
+    def __init__(self, access: FileAccess, settings: StoreSettings) -> None:
         self._access = access
-        self._state = StoreState()
+        self._state = StoreState(settings)
         self._matched = BoundedCache[tuple[str, bool, bool], tuple[object, Sequence[TimeseriesSchema]]](_MATCHED_MAX)
         """The last results of `series`, each with the version of the schema."""
-        self._forgotten: deque[list[str]] = deque()
+        self._forgotten: deque[Sequence[Pin]] = deque()
         """The files of readers that were garbage-collected without being closed."""
 
     def changes_of(self, database: str) -> ChangedRanges:
@@ -84,16 +86,16 @@ class StoreReads:
         """True if the times of a file or a block in memory reach into this range. Deleted points may count."""
         with self._state.lock:
             found = self._state.databases.get(database) or Database(database)
-            ranges = [(file.min_time, file.max_time) for file, _ in found.files]
+            files = found.files
             parts = [*found.frozen.open_parts(), *found.active.open_parts()]
         blocks = [part.as_block() if isinstance(part, WaitingRows) else part for part in parts]
-        ranges += [(block.index.min_time, block.index.max_time) for block in blocks]
-        return any(least <= last and first <= greatest for least, greatest in ranges)
+        ranges = [(block.index.min_time, block.index.max_time) for block in blocks]
+        return files.has_times(first, last) or any(least <= last and first <= greatest for least, greatest in ranges)
 
     def size_of(self, database: str) -> tuple[list[int], int]:
         """The bytes of a database in files, by bucket, and the number of its points in memory."""
         found = self._state.databases.get(database) or Database(database)
-        return found.bytes_by_bucket(), found.frozen.points + found.active.points
+        return found.files.bytes_by_bucket, found.frozen.points + found.active.points
 
     def databases(self) -> list[str]:
         """The databases of this data group, sorted."""
@@ -207,9 +209,9 @@ class StoreReads:
                 check_filter(condition, view.data_type)
             reader = open_reader(view, self._access, condition)
         except BaseException:
-            self._unpin(view.pinned)
+            self._unpin([view.files])
             raise
-        return self._pinned(reader, view.pinned)
+        return self._pinned(reader, [view.files])
 
     def open_devices(self, devices: Collection[str], series: int) -> list[DatabaseReader]:
         """A reader for each database of some devices. Unknown devices are left out.
@@ -217,7 +219,7 @@ class StoreReads:
         `series` is the number of series that will be read.
         """
         views = self._state.database_views(devices, series)
-        return [self._pinned(DatabaseReader(view, self._access), view.pinned) for view in views]
+        return [self._pinned(DatabaseReader(view, self._access), [view.files]) for view in views]
 
     def devices_between(self, database: str, first: int, last: int, too_many: int) -> set[str] | None:
         """At least the devices of a database that have points between two times, by the indexes of its sources.
@@ -230,31 +232,27 @@ class StoreReads:
                 return None
             files = found.files
             memory = [*found.frozen.open_parts(), *found.active.open_parts()]
-        in_files = (index.devices for file, index in files if file.min_time <= last and first <= file.max_time)
+            self._state.pins.add([files])
+        in_files = (self._access.index_of(file).devices for file in files.between(first, last))
         in_memory = (
             each.rows.devices if isinstance(each, MemoryBlock) else [row[0] for row in each.rows] for each in memory
         )
-        devices: set[str] = set()
-        previous: Sequence[str] = ()
-        for own in chain(in_files, in_memory):
-            if max(len(own), len(devices)) >= too_many:
-                return None
-            if own is not previous:  # Sources with the same devices mostly share this object.
-                devices.update(own)
-            previous = own
-        return devices
+        try:
+            return _union(chain(in_files, in_memory), too_many)
+        finally:
+            self._unpin([files])
 
     def scanner(self, scan: DeviceScan, check: Callable[[], None]) -> DeviceScanner:
         """For a scan whose devices lie in one database. `check` may stop it between two chunks."""
         return DeviceScanner(scan, self.open_devices, self.known_series, check)
 
-    def _pinned(self, reader: Reader, paths: list[str]) -> Reader:
+    def _pinned(self, reader: Reader, pins: Sequence[Pin]) -> Reader:
         """The reader, which releases these files when it is closed."""
         # A reader that is garbage-collected without being closed must release its files, too. This can happen in any
         # thread at any line, even under the lock. So the finalizer only adds the files to a queue.
-        forgotten = weakref.finalize(reader, self._forgotten.append, paths)
+        forgotten = weakref.finalize(reader, self._forgotten.append, pins)
         forgotten.atexit = False
-        reader.when_closed(lambda: self._unpin(paths) if forgotten.detach() else None)
+        reader.when_closed(lambda: self._unpin(pins) if forgotten.detach() else None)
         return reader
 
     def extent(self, path: str, first: int, last: int) -> Extent:
@@ -285,8 +283,21 @@ class StoreReads:
         try:
             return find(view)
         finally:
-            self._unpin(view.pinned)
+            self._unpin([view.files])
 
-    def _unpin(self, paths: list[str]) -> None:
+    def _unpin(self, pins: Sequence[Pin]) -> None:
         with self._state.lock:
-            self._state.unpin(paths)
+            self._state.pins.release(pins)
+
+
+def _union(sources: Iterable[Sequence[str]], too_many: int) -> set[str] | None:
+    """The devices of all sources, or None if they may be `too_many`."""
+    devices: set[str] = set()
+    previous: Sequence[str] = ()
+    for own in sources:
+        if max(len(own), len(devices)) >= too_many:
+            return None
+        if own is not previous:  # Sources with the same devices mostly share this object.
+            devices.update(own)
+        previous = own
+    return devices

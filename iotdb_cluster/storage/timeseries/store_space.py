@@ -1,31 +1,33 @@
 """The disk space of one store: what a flush needs, what deleted points still take, and how that is freed."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 
-from iotdb_cluster.storage.timeseries.jobs.choice import Choice, undamaged
+from iotdb_cluster.storage.timeseries.jobs.choice import Usable
 from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.jobs.reclaim import Reclaim, Reclaimer, deleted_bytes
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
-from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in
 from iotdb_cluster.storage.timeseries.state import StoreState
 from iotdb_cluster.types.disk import Wait, WaitingSpace
 
 
 class StoreSpace:
-    """Any thread may read the sizes. `manifest` returns the store's present one."""
+    """Any thread may read the sizes. `catalog` returns the store's present one."""
 
-    def __init__(self, place: StoreDirectory, state: StoreState, manifest: Callable[[], Manifest]) -> None:
-        self._health = place.health
-        self._catalog = place.catalog
+    def __init__(self, place: StoreDirectory, state: StoreState, catalog: Callable[[], Catalog]) -> None:
+        self._catalog_health = place.catalog
         self._state = state
-        self._manifest = manifest
+        self._catalog = catalog
         self.reclaimer = Reclaimer()
-        self.unneeded: dict[str, int] = {}
-        """The files that only readers still need, with their sizes. The state's lock guards it."""
 
     @property
     def file_bytes(self) -> int:
-        return sum([file.size for file in self._manifest().files])
+        return sum([files.size for files in self._catalog().file_sets.values()])
 
     @property
     def flush_bytes(self) -> int:
@@ -35,13 +37,13 @@ class StoreSpace:
     @property
     def schema_bytes(self) -> int:
         """A flush writes the changes of the schema. While the catalog is damaged, it writes the rest, too."""
-        schema = self._manifest().schema if self._catalog.damage else None
+        schema = self._catalog().root.schema if self._catalog_health.damage else None
         return self._state.journal.size_bytes + (0 if schema is None else schema.size)
 
     @property
     def has_new_deletions(self) -> bool:
         """True if points were deleted or have expired, and no flush has counted them yet."""
-        return self._state.deletes > 0 or self._state.next_deletion > self._manifest().next_deletion
+        return self._state.deletes > 0 or self._state.next_deletion > self._catalog().root.next_deletion
 
     @property
     def removable_bytes(self) -> int:
@@ -57,31 +59,56 @@ class StoreSpace:
             return True
         return self._state.removable_bytes > worth_bytes or self._state.has_dropped_files
 
-    def choose_reclaim(self, files: Iterable[Indexed], reclaim: Reclaim) -> Choice | None:
-        """A file that a reader holds would stay beside its new copy, and the last room would be gone."""
-        return self.reclaimer.choose((source for source in files if not self._is_pinned(source)), reclaim)
+    def choose_reclaim(self, databases: Sequence[Usable], reclaim: Reclaim) -> Choice | Survey | None:
+        """A file that a reader holds would stay beside its new copy, and the last room would be gone.
 
-    def waiting(self, reclaim: Reclaim) -> Iterator[WaitingSpace]:
-        """The space of the deleted points that the last flush has counted."""
+        If no file is known to be worth it, a survey counts the deleted rows of further ones.
+        """
         with self._state.lock:
-            databases = [database.files for database in self._state.databases.values()]
-            pinned_bytes = sum(self.unneeded.values())
-        if pinned_bytes:
-            yield WaitingSpace(Wait.READERS, pinned_bytes)
-        for files in databases:
-            usable = undamaged(files, self._health.damaged)
-            yield from self.reclaimer.waiting((source for source in usable if not self._is_pinned(source)), reclaim)
-            if held_bytes := sum(map(deleted_bytes, filter(self._is_pinned, usable))):
-                yield WaitingSpace(Wait.READERS, held_bytes)
-            if blocked_bytes := sum(map(deleted_bytes, files[: len(files) - len(usable)])):
-                yield WaitingSpace(Wait.DAMAGE, blocked_bytes)
+            pinned = self._state.pins.file_sets
+        candidates = (
+            file
+            for usable in databases
+            for page in usable.database.files.pages
+            if page.greatest_deleted_share >= reclaim.least_share
+            for file in page.files
+            if file.version >= usable.least_version and not _is_held(file, pinned)
+        )
+        choice = self.reclaimer.choose(candidates, reclaim)
+        if choice is not None:
+            return choice
+        for usable in databases:
+            if files := tuple(islice(self._uncounted(usable), SURVEY_FILES)):
+                return Survey(usable.database.path, files)
+        return None
 
-    def take_removable(self) -> list[str]:
-        """Forget and return the unneeded files that no reader holds. The caller has the state's lock."""
-        free = sorted(path for path in self.unneeded if not self._state.pins[path])
-        for path in free:
-            del self.unneeded[path]
-        return free
+    def _uncounted(self, usable: Usable) -> Iterator[DataFile]:
+        """The files in which a deletion may hide rows that no job has counted."""
+        deletions = self._catalog().root.deletions
+        for page in usable.database.files.pages if deletions else ():
+            for file in page.unsurveyed:
+                if file.version >= usable.least_version and hiding_in(file, deletions):
+                    yield file
 
-    def _is_pinned(self, source: Indexed) -> bool:
-        return self._state.pins[source[0].directory_path] > 0
+    def waiting(self, databases: Sequence[Usable], reclaim: Reclaim) -> Iterator[WaitingSpace]:
+        """The space of the deleted points that were counted."""
+        with self._state.lock:
+            pinned = self._state.pins.file_sets
+            retired_bytes = self._state.pins.waiting_bytes
+        if retired_bytes:
+            yield WaitingSpace(Wait.READERS, retired_bytes)
+        for usable in databases:
+            if next(self._uncounted(usable), None) is not None:
+                yield WaitingSpace(Wait.TURN)
+            pages = [page for page in usable.database.files.pages if page.greatest_deleted_share]
+            for file in (file for page in pages for file in page.files if deleted_bytes(file)):
+                if file.version < usable.least_version:
+                    yield WaitingSpace(Wait.DAMAGE, deleted_bytes(file))
+                elif _is_held(file, pinned):
+                    yield WaitingSpace(Wait.READERS, deleted_bytes(file))
+                else:
+                    yield from self.reclaimer.waiting([file], reclaim)
+
+
+def _is_held(file: DataFile, pinned: Sequence[FileSet]) -> bool:
+    return any(file in files for files in pinned)

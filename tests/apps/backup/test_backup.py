@@ -455,7 +455,7 @@ def test_files_that_compaction_replaces_during_a_backup_are_not_missed(server, o
             monkeypatch.setattr("iotdb_cluster.cluster.datagroup.flushing.FOLD_DELAY_MS", 0)
             node = server.node._process._node
             (member,) = node.groups
-            wait_for(lambda: set(offered) - set(member.store._manifest.files), "a fold")
+            wait_for(lambda: set(offered) - set(member.store._catalog.files), "a fold")
             for each in list(node.offered_files._offers) if has_ended else ():
                 node.offered_files.withdraw(each)
         return read(source, offer, *arguments)

@@ -16,7 +16,8 @@ from iotdb_cluster.storage.partition.moves import (
     MoveStep,
 )
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent
-from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest, load_manifest
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import Manifest
 from iotdb_cluster.types.buckets import bucket_of
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import Entry
@@ -213,4 +214,4 @@ def _of_other_buckets(member: DataGroupMember) -> Iterator[str]:
             each.path for each in member.store.series(path) if bucket_of(each.path.rpartition(".")[0]) not in held
         )
         files = member.store._state.databases[path].files
-        yield from (file.directory_path for file, index in files if held.isdisjoint(index.buckets))
+        yield from (file.directory_path for file in files if file.facts and held.isdisjoint(file.facts.shares.buckets))

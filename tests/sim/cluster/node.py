@@ -185,6 +185,8 @@ class Process:
                 hours_per_day=86_400_000 // 8,
                 kind_cells=2,
                 partition_cells=12,
+                page_files=2,
+                start_files=3,
                 partitions_per_day=86_400_000 // 32,
             ),
             moves=owner.moves,

@@ -56,3 +56,8 @@ def _points_digest(reader: SeriesReader) -> bytes:
             all_values.update(b"".join(len(value).to_bytes(4, "big") + value for value in values))
         else:
             all_values.update(np.ascontiguousarray(values).view(np.uint8).data)
+
+
+def indexed_files(store):
+    """The files of a store with their indexes, by database and version."""
+    return [(file, store._access.index_of(file)) for file in store._catalog.plain().files]

@@ -132,15 +132,13 @@ def test_one_wrong_clock_does_not_keep_what_has_expired(devices: Any) -> None:
 
 
 def test_a_restart_forgets_no_deleted_rows(devices: Any) -> None:
-    """The store asks for a flush, which counts them again."""
     devices.write(DeletePlan(1000, "root.sg.e"))
     devices.flush()
-    devices.reopen()
-    assert devices.store.wants_flush()
-    devices.flush()
-    assert devices.compact()
+    size = devices.store.space.file_bytes
     devices.reopen()
     assert not devices.store.wants_flush()
+    assert devices.compact()
+    assert devices.store.space.file_bytes < size
 
 
 def test_a_full_disk_is_freed_by_deleting_a_device(devices: Any) -> None:
@@ -210,7 +208,7 @@ def used_bytes(bench):
 
 
 def waits(bench, reclaim):
-    return [space.wait for space in bench.store.space.waiting(reclaim)]
+    return [space.wait for space in bench.store.waiting_space(reclaim)]
 
 
 @pytest.mark.parametrize(("plan", "left"), [(DeletePlan(9, "root.sg.e"), 290), (ExpirePlan("root.sg", 9), 270)])
@@ -246,7 +244,7 @@ def test_a_rewrite_that_runs_out_of_room_changes_nothing_and_waits_for_more(devi
     assert reclaims(devices, tight, room=room)
     assert before == devices.files
     assert not reclaims(devices, tight)
-    assert [(Wait.ROOM, 100)] == [(space.wait, space.missing_bytes) for space in devices.store.space.waiting(tight)]
+    assert [(Wait.ROOM, 100)] == [(space.wait, space.missing_bytes) for space in devices.store.waiting_space(tight)]
     assert reclaims(devices, ROOMY)
 
 
@@ -264,7 +262,7 @@ def test_files_that_a_reader_holds_are_reported(devices):
         devices.write(DeletePlan(1000, "root.sg"))
         devices.flush()
         assert [(Wait.READERS, size)] == [
-            (space.wait, space.size_bytes) for space in devices.store.space.waiting(ROOMY)
+            (space.wait, space.size_bytes) for space in devices.store.waiting_space(ROOMY)
         ]
     assert [] == waits(devices, ROOMY)
 

@@ -18,13 +18,14 @@ from iotdb_cluster.storage.logstore.disk import RealDisk
 from iotdb_cluster.storage.timeseries.jobs.check import damage_in
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.format import _SHARED_MAX, _shared_names, column_names
-from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES, Manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import CHECK_BLOCK_BYTES
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
 from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, FileReader, ReadCache
 from iotdb_cluster.types.formats import NEWEST_FORMAT
 from iotdb_cluster.types.identity import EntryId
 from iotdb_cluster.types.plans import DeletePlan, DeleteStorageGroupPlan, DeleteTimeseriesPlan, SetStorageGroupPlan
 from iotdb_cluster.types.schema import DataType
+from tests.storage.timeseries.content_hash import indexed_files
 from tests.storage.timeseries.timeseries_disk import Crash
 from tests.storage.timeseries.timeseries_model import create, read_all, tablet
 
@@ -129,9 +130,9 @@ def test_the_indexes_of_files_share_names_and_columns(bench: Any) -> None:
         for device in devices:
             bench.write(tablet(f"root.sg.{device}", {"a": (I, [1])}, [time]))
         bench.flush()
-    before = [index for _, index in bench.store._indexed.values()]
+    before = [index for _, index in indexed_files(bench.store)]
     bench.reopen()
-    first, second, third = [index for _, index in bench.store._indexed.values()]
+    first, second, third = [index for _, index in indexed_files(bench.store)]
     assert before[0].devices is before[1].devices is first.devices is second.devices
     assert ("root.sg.d2", "root.sg.d3") == third.devices
     assert first.devices[1] is third.devices[0]
@@ -214,10 +215,10 @@ def test_many_columns_make_small_row_groups(bench_over: Any, limits: dict[str, i
         times = list(range(20 * number, 20 * number + 20))
         bench.write(tablet("root.sg.d", dict.fromkeys(names, (I, times)), times))
         bench.flush()
-        rows = [list(index.row_groups) for _, index in bench.store._indexed.values()]
+        rows = [list(index.row_groups) for _, index in indexed_files(bench.store)]
         assert [[5] * 4] * (number + 1) == rows
     assert bench.compact()
-    assert [[5] * 16] == [list(index.row_groups) for _, index in bench.store._indexed.values()]
+    assert [[5] * 16] == [list(index.row_groups) for _, index in indexed_files(bench.store)]
     assert [(time, time) for time in range(80)] == read_all(bench.store, "root.sg.d.s3")
 
 
@@ -340,7 +341,7 @@ def test_no_flipped_bit_changes_a_result_while_the_node_runs(
     bench.device("root.sg.d", a=I)
     bench.write(tablet("root.sg.d", {"a": (I, [time * time for time in range(12)])}, range(12)))
     bench.flush()
-    ((file, index),) = bench.store._indexed.values()
+    ((file, index),) = indexed_files(bench.store)
     assert is_sparse == index.is_sparse
     data = bench.disk.files[f"{DIRECTORY}/{file.directory_path}"]
 
@@ -424,7 +425,6 @@ def test_every_flipped_byte_of_a_manifest_is_noticed(bench: Any) -> None:
     bench.flush()
     path = f"{DIRECTORY}/manifest"
     whole = bytes(bench.disk.files[path])
-    assert whole == Manifest.decode(whole).encode()
     for place in range(len(whole)):
         bench.disk.files[path] = bytearray(whole)
         bench.disk.files[path][place] ^= 1 << place % 8

@@ -378,7 +378,7 @@ def test_a_stopped_merge_is_followed_by_smaller_ones(bench_over: Any) -> None:
     chosen = []
     for should_stop in (True, True, False, False, False):
         job = bench.store.begin_compaction(should_stop=lambda should_stop=should_stop: should_stop)
-        chosen.append(sum(file.rows for file, _ in job._task.choice.files))
+        chosen.append(sum(file.rows for file in job._task.choice.files))
         job.run()
         job.finish()
     assert chosen == [800, 400, 200, 400, 800]

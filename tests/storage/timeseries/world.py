@@ -54,6 +54,9 @@ SETTINGS = StoreSettings(
     kind_cells=2,
     partition_cells=30,
     partitions_per_day=86_400_000 // 4,
+    page_files=2,
+    start_files=2,
+    index_cache_bytes=20_000,
     compact_at_tiers=2,
     compact_at_deletions=2,
     compacted_max_cells=40,
@@ -322,4 +325,5 @@ class World:
             named = {file.path for file in snapshot.files}
             self.store.release(snapshot)
             left = set(self.disk.files) - named - {"data/7/manifest"}
+            left -= {f"data/7/{page.name}" for page in self.store._catalog.page_files.values()}
             assert all(name.startswith("data/7/schema-") for name in left) and len(left) <= 1

@@ -8,7 +8,8 @@ from iotdb_cluster.errors import Corruption, MalformedInput, PathIllegal, StartR
 from iotdb_cluster.protocol.payloads.plans import target_of
 from iotdb_cluster.storage.logstore.group_log import RecoveredGroup
 from iotdb_cluster.storage.logstore.snapshots import MetaSnapshotFile
-from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest, load_manifest
+from iotdb_cluster.storage.timeseries.parquet.catalog import load_root
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, Manifest
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.entries import EntryKind
 from iotdb_cluster.types.format_1 import old_nodes, old_pattern, old_split, respelled
@@ -24,14 +25,14 @@ _SCHEMA_BYTES = frozenset(kind.to_bytes() for kind in _SCHEMA_PLANS)
 def read_manifests(disk: Disk) -> dict[str, Manifest]:
     """The manifests by their directories. Raises `ReleaseTooOld` if one, or the meta snapshot, has a later format.
 
-    Damaged files are left out. They are reported or repaired when their group is opened.
+    They may lack their files. Damaged ones are left out. They are reported or repaired when their group is opened.
     """
     with suppress(Corruption):
         stored_image(MetaSnapshotFile(disk))
     manifests: dict[str, Manifest] = {}
     for header in disk.list_directory("data"):
         with suppress(Corruption):
-            manifests[f"data/{header}"] = load_manifest(disk, f"data/{header}") or Manifest()
+            manifests[f"data/{header}"] = load_root(disk, f"data/{header}") or Manifest()
     return manifests
 
 

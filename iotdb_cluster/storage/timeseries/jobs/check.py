@@ -3,7 +3,8 @@
 from collections.abc import Container, Iterator
 from dataclasses import replace
 
-from iotdb_cluster.errors import Corruption, MalformedInput
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, load_stored
 from iotdb_cluster.storage.timeseries.parquet.file_health import ASIDE_DIRECTORY
 from iotdb_cluster.storage.timeseries.parquet.manifest import (
     MANIFEST_FILE,
@@ -11,13 +12,13 @@ from iotdb_cluster.storage.timeseries.parquet.manifest import (
     DatabaseContent,
     DataFile,
     Manifest,
-    load_manifest,
     save_manifest,
 )
 from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_file
 from iotdb_cluster.storage.timeseries.schema.file import load_schema
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.backlog import Span, joined
-from iotdb_cluster.types.damage import DATA_FILE_SUFFIX, read_stored
+from iotdb_cluster.types.damage import DATA_FILE_SUFFIX
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.identity import LogIndex
 from iotdb_cluster.types.lost_files import FileLoss
@@ -25,20 +26,27 @@ from iotdb_cluster.types.paths import ROOT
 
 
 def current_manifest(disk: Disk, directory: str, at_least: LogIndex = 0) -> Manifest:
-    """The manifest of a store whose log has dropped the entries up to `at_least`. It is empty before the first flush.
+    """Like `current_list`, but always as a plain manifest."""
+    stored = current_list(disk, directory, StoreSettings(), at_least)
+    return stored.plain() if isinstance(stored, Catalog) else stored
 
-    Raise `Corruption` if it is damaged, missing or outdated. A start would delete the files that it does not name.
+
+def current_list(disk: Disk, directory: str, settings: StoreSettings, at_least: LogIndex) -> Catalog | Manifest:
+    """The content of a store whose log has dropped the entries up to `at_least`. It is empty before the first flush.
+
+    Raise `Corruption` if the list is damaged, missing or outdated. A start would delete the files that it lacks.
     """
     path = f"{directory}/{MANIFEST_FILE}"
-    manifest = load_manifest(disk, directory) or Manifest()
-    if manifest.covered.index < at_least:
-        what = f"it ends at entry {manifest.covered.index}" if disk.exists(path) else "the file is missing"
+    stored = load_stored(disk, directory, settings) or Manifest()
+    root = stored.root if isinstance(stored, Catalog) else stored
+    if root.covered.index < at_least:
+        what = f"it ends at entry {root.covered.index}" if disk.exists(path) else "the file is missing"
         raise Corruption(path, 0, f"{what}, but the log begins after entry {at_least}")
-    present = data_files_in(disk, directory)
-    lacks_files = not {file.directory_path for file in manifest.files}.issubset(present)
-    if lacks_files and any(file_number(each) >= manifest.next_file for each in present):
+    present = set(data_files_in(disk, directory))
+    lacks_files = any(file.directory_path not in present for file in stored.files)
+    if lacks_files and any(file_number(each) >= root.next_file for each in present):
         raise Corruption(path, 0, "it is outdated: some of its data files are missing, and newer ones are there")
-    return manifest
+    return stored
 
 
 def data_files_in(disk: Disk, directory: str) -> list[str]:
@@ -52,15 +60,6 @@ def file_number(path: str) -> int:
     """The number in the name of a data file. 0 for the file of a move."""
     digits = path.rpartition("/")[2].removesuffix(DATA_FILE_SUFFIX)
     return int(digits) if digits.isdecimal() else 0
-
-
-def verify_manifest(disk: Disk, directory: str) -> None:
-    """Raise `Corruption` if a manifest that this process has loaded or saved is damaged now."""
-    path = f"{directory}/{MANIFEST_FILE}"
-    try:
-        Manifest.decode(read_stored(disk, path, uncached=True))
-    except MalformedInput as error:
-        raise Corruption(path, 0, error.message) from error
 
 
 def damage_in(disk: Disk, directory: str, at_least: LogIndex = 0) -> Iterator[Corruption]:

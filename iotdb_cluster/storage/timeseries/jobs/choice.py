@@ -1,202 +1,186 @@
-"""Chooses the files that are most worth compacting.
+"""Chooses the next compaction of a store (docs/internals/storage.md, "Compaction").
 
-Merged files get the greatest of their versions. So a merge takes all files of its partition from its least to its
-greatest version, and none of them may cross a border. Otherwise an overwritten point would return. A file that is split
-or written again keeps its version.
+The choice runs in a turn, so its work is bounded. It reads no file, and looks only at some partitions whose state says
+that they may need work. If it needs more than that, it asks for a survey, and goes on afterwards.
 """
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from itertools import groupby, takewhile
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain, islice
+from math import inf
 
-from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, FoldPolicy, span_of
-from iotdb_cluster.storage.timeseries.jobs.partitions import Partitions, load_of
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span
-from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.deleted_rows import deleted_share, is_expiry_of
+from iotdb_cluster.storage.timeseries.jobs.folds import SWEEP_EVERY_FLUSHES, SWEPT_SHARE, FoldPolicy
+from iotdb_cluster.storage.timeseries.jobs.joins import joined_around
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, PartitionWork
+from iotdb_cluster.storage.timeseries.jobs.survey import SURVEY_FILES, Survey
+from iotdb_cluster.storage.timeseries.parquet.file_facts import BucketShares
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
+from iotdb_cluster.storage.timeseries.read.database import Database
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.formats import Feature, supports
-from iotdb_cluster.types.precision import LEAST_TIME
 
 _DOUBLINGS_MAX = 10
 """How often the wait of a rewrite that keeps being stopped is doubled."""
-_OLDER_FLUSH_FACTOR = 1.5
-"""A flush joins a merge if it has at most this many times the cells of all newer ones in it."""
-_EXPIRED_WEIGHT = 1 / 3
-"""Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
 
-The next such deletion will remove more of the same file. It is written again only if some of its rows stay for long.
-"""
+_FILES_PER_STEP = 256
+"""Each of the two steps of a choice ends with the partition that brings it to so many files."""
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
-    """The files of a database to be rewritten, oldest first, and the spans of the partitions that they cover."""
+class Usable:
+    """A database that may be compacted. Its files before `least_version` may not, because one of them is damaged."""
 
-    database: str
-    files: tuple[Indexed, ...]
-    spans: tuple[Span, ...]
-    flushes: int
-    """The number of versions among the files."""
-    is_split: bool = False
-    """True if a move waits for it."""
-    is_fold: bool = False
-    """True if it is for late or deleted points (`folds.py`)."""
+    database: Database
+    least_version: float = -inf
 
 
-@dataclass(slots=True)
-class _Flush:
-    """The files of one version that have times of one partition."""
-
-    files: list[Indexed] = field(default_factory=list)
-    borders: int = 0
-    """The most borders that one of the files crosses."""
-    size: int = 0
-    cells: int = 0
-    rows: int = 0
-    deleted: float = 0
-    """About how many of the rows are deleted."""
-    deletions: int = 0
-    """The greatest number of deletions in one of the files."""
-    left_bytes: float = 0
-    """At most about so many bytes are left without the deleted rows."""
-
-    def add(self, source: Indexed, deletions: Mapping[int, Deletion]) -> None:
-        file, index = source
-        self.files.append(source)
-        self.size += file.size
-        self.cells += load_of(source)[2]
-        self.rows += file.rows
-        # Several deletions may hide the same rows.
-        for number, count in index.deleted.items():
-            is_expiry = number in deletions and is_expiry_of(deletions[number], source)
-            self.deleted += _EXPIRED_WEIGHT * count if is_expiry else count
-        # The file keeps all of them in the manifest, as long as one has deleted some of its rows.
-        self.deletions = max(self.deletions, len(index.deleted) if deleted_share(source) else 0)
-        self.left_bytes += file.size * (1 - max(index.deleted.values(), default=0) / file.rows)
-
-    @property
-    def version(self) -> int:
-        return self.files[0][0].version
-
-
-class _Candidates:
-    """Finds work among the files of one database."""
-
-    def __init__(
-        self, path: str, files: Sequence[Indexed], settings: StoreSettings, deletions: Mapping[int, Deletion]
-    ) -> None:
-        self._path = path
-        self._deletions = deletions
-        self._settings = settings
-        self._partitions = Partitions(map(load_of, files), settings)
-        found: dict[int, dict[int, _Flush]] = {}
-        for file, index in reversed(files):
-            numbers = self._partitions.numbers(file.min_time, file.max_time)
-            for number in numbers:
-                flush = found.setdefault(number, {}).setdefault(file.version, _Flush())
-                flush.add((file, index), deletions)
-                flush.borders = max(flush.borders, len(numbers) - 1)
-        self._flushes = [list(found[number].values()) for number in sorted(found, reverse=True)]
-        """The flushes of each partition. The latest partition and the newest flush come first."""
-
-    def merges(self) -> Iterator[Choice]:
-        """Runs of flushes with a similar size."""
-        for flushes in self._flushes:
-            for borders, adjacent in groupby(flushes, lambda flush: flush.borders):
-                if not borders:
-                    yield from map(self._choice, _runs(list(adjacent), self._settings))
-
-    def rewrites(self, most_bytes: float) -> Iterator[Choice]:
-        """Flushes with many deleted rows or many deletions, of which at most `most_bytes` would be left."""
-        settings = self._settings
-        for flush in (flush for flushes in self._flushes for flush in flushes if flush.left_bytes <= most_bytes):
-            if (
-                flush.deleted > settings.compact_at_deleted * flush.rows
-                or flush.deletions >= settings.compact_at_deletions
-            ):
-                yield self._choice([flush])
-
-    def folds(self, policy: FoldPolicy, most_bytes: float) -> Iterator[Choice]:
-        """Work that writes much for a small change: late or deleted points, a new border, an earlier format."""
-        settings = self._settings
-        newest_version = max((flushes[0].version for flushes in self._flushes), default=0)
-        for flushes in self._flushes:
-            size = sum([flush.size for flush in flushes])
-            cells = sum([flush.cells for flush in flushes])
-            fits = size <= settings.compacted_max_bytes and cells <= settings.compacted_max_cells
-            is_filling = flushes[0].version == newest_version
-            has_many = not is_filling and len(flushes) > settings.compact_at_tiers
-            files = [flush.files for flush in reversed(flushes)]
-            is_wanted = policy.wants_merge(files, is_filling=is_filling, has_many=has_many)
-            is_due = is_wanted and not _are_in_order(flushes, settings)
-            if is_due and fits and not any(flush.borders for flush in flushes):
-                yield replace(self._choice(flushes), is_fold=True)
-            for flush in (flush for flush in flushes if flush.left_bytes <= most_bytes):
-                # One border does no harm, unless it prevents a merge.
-                if flush.borders > (0 if is_due else 1) or self._has_earlier_format(flush):
-                    yield self._choice([flush])
-                elif any(policy.wants_rewrite(source, self._deletions.values()) for source in flush.files):
-                    yield replace(self._choice([flush]), is_fold=True)
-
-    def _has_earlier_format(self, flush: _Flush) -> bool:
-        lacks_statistics = any(index.statistics_rows is None for _, index in flush.files)
-        return lacks_statistics and supports(self._settings.format, Feature.FILE_STATISTICS)
-
-    def _choice(self, flushes: Sequence[_Flush]) -> Choice:
-        files = tuple([each for flush in flushes for each in flush.files][::-1])
-        numbers = self._partitions.numbers(*span_of(files))
-        return Choice(self._path, files, tuple(map(self._partitions.span, numbers)), len(flushes))
+class _IndexMissing(Exception):
+    """The choice needs an index that is not in memory."""
 
 
 class Chooser:
-    """Chooses the next compaction of a store. After one was stopped because it took too long, it asks for less."""
+    """Chooses the next job, and records in each partition's state when it must be looked at again.
 
-    def __init__(self, settings: StoreSettings) -> None:
+    The first step looks for merges and rewrites in changed partitions. The second one is a *round* through all deferred
+    partitions, from the latest to the earliest. It runs only while folds may, and over as many choices as it needs.
+    After a job was stopped because it took too long, the chooser asks for less.
+    """
+
+    def __init__(self, settings: StoreSettings, cached_index: Callable[[DataFile], FileIndex | None]) -> None:
         self._most_cells = self._merge_cells = settings.compacted_max_cells
+        self._least_sweep_bytes = settings.least_sweep_bytes
         self._stopped_rewrites = 0
         self._flushes_until_rewrite = 0
-        self.folds = FoldPolicy()
+        self._folds = FoldPolicy()
+        self._cached_index = cached_index
+        self._surveyed: Mapping[str, FileIndex] = {}
+        """The indexes of the last survey. The cache may be too small for all that one partition needs."""
+        self._round: dict[str, int] = {}
+        """For each database, where the last partition begins that this round has finished."""
 
     def choose(
         self,
-        databases: Mapping[str, Sequence[Indexed]],
+        databases: Sequence[Usable],
         settings: StoreSettings,
-        deletions: Sequence[Deletion],
         most_bytes: float,
         splits: Mapping[str, BucketSplit],
         *,
         may_fold: bool,
-    ) -> Choice | None:
+    ) -> Choice | Survey | None:
         """First choice is the longest merge, then a split, then the rewrite that has waited longest, then any fold."""
         size = int(min(settings.compacted_max_bytes, most_bytes))
         settings = replace(settings, compacted_max_cells=self._merge_cells, compacted_max_bytes=size)
-        numbered = {deletion.number: deletion for deletion in deletions}
-        found = [_Candidates(path, databases[path], settings, numbered) for path in sorted(databases)]
-        best = max((choice for each in found for choice in each.merges()), key=lambda each: each.flushes, default=None)
-        best = best or next_split(databases, splits, most_bytes)
-        if best is None and not self._flushes_until_rewrite:
-            rewrites = (choice for each in found for choice in each.rewrites(most_bytes))
-            best = min(rewrites, key=lambda choice: min(file.clean for file, _ in choice.files), default=None)
-            if best is None and may_fold:
-                best = next((choice for each in found for choice in each.folds(self.folds, most_bytes)), None)
-                if best is None:
-                    self.folds.end_sweep()
-        if best is None:
+        found = self._urgent_work(databases, settings, most_bytes, splits)
+        if found is None and may_fold and not self._flushes_until_rewrite:
+            found = self._next_of_round(databases, settings, most_bytes)
+        if found is None:
             self._allow_larger_merges()
-        return best
+            self._surveyed = {}
+        return found
 
-    def note_flush(self, version: int) -> None:
+    def _urgent_work(
+        self, databases: Sequence[Usable], settings: StoreSettings, most_bytes: float, splits: Mapping[str, BucketSplit]
+    ) -> Choice | Survey | None:
+        states = PartitionState.CHANGED, PartitionState.DEFERRED
+        batch = list(_batch(chain.from_iterable(_partitions_in(databases, {state}, {}) for state in states)))
+        merges: list[Choice] = []
+        rewrites: list[Choice] = []
+        survey: Survey | None = None
+        for usable, partition in batch:
+            work = self._work_in(usable, partition, settings)
+            if (needed := _survey_for(work)) is not None:
+                # Facts of older partitions can wait for a round, which is rationed.
+                survey = survey or (needed if work.is_filling else None)
+                continue
+            try:
+                merges += work.merges()
+                rewrites += () if self._flushes_until_rewrite else work.rewrites(most_bytes)
+            except _IndexMissing:
+                if partition.state is PartitionState.CHANGED:
+                    survey = survey or Survey(work.database, tuple(work.files))
+        best = max(merges, key=lambda choice: choice.flushes, default=None)
+        rewrite = min(rewrites, key=lambda choice: min(file.clean for file in choice.files), default=None)
+        return best or next_split(databases, splits, most_bytes) or rewrite or survey or _defer(databases, batch)
+
+    def _next_of_round(
+        self, databases: Sequence[Usable], settings: StoreSettings, most_bytes: float
+    ) -> Choice | Survey | None:
+        states = {PartitionState.DEFERRED, PartitionState.JOINED}
+        if self._folds.is_sweeping:
+            states.add(PartitionState.AWAITS_SWEEP)
+        finished: dict[str, dict[Partition, PartitionState]] = {}
+        found: Choice | Survey | None = None
+        for usable, partition in _batch(_partitions_in(databases, states, self._round)):
+            work = self._work_in(usable, partition, settings)
+            try:
+                choices = chain(work.merges(), work.rewrites(most_bytes), work.folds(self._folds, most_bytes))
+                found = _survey_for(work) or next(choices, None)
+                if found is None:
+                    state = self._state_without_work(work, settings, most_bytes)
+                    finished.setdefault(work.database, {})[partition] = state
+                    self._round[work.database] = partition.first
+            except _IndexMissing:
+                found = Survey(work.database, tuple(work.files))
+            if found is not None:
+                break
+        for usable in databases:
+            _record(usable.database, finished.get(usable.database.path, {}), self._round)
+        left = next(_partitions_in(databases, states, self._round), None)
+        if found is None and left is not None:
+            return Survey(left[0].database.path)
+        if found is None:
+            self._round = {}
+            self._folds.end_sweep()
+        return found
+
+    def _state_without_work(self, work: PartitionWork, settings: StoreSettings, most_bytes: float) -> PartitionState:
+        """A partition is finished only if nothing that can pass has kept it from getting work."""
+        had_room = most_bytes >= sum([file.size for file in work.files])
+        was_limited = not (had_room and work.is_whole and self._merge_cells == self._most_cells)
+        if was_limited and work.partition.state is PartitionState.JOINED:
+            return PartitionState.JOINED
+        if was_limited or work.is_filling or not supports(settings.format, Feature.STORED_PARTITIONS):
+            return PartitionState.DEFERRED
+        sweep = FoldPolicy()
+        sweep.begin_sweep(inf)
+        return PartitionState.TIDY if next(work.folds(sweep, inf), None) is None else PartitionState.AWAITS_SWEEP
+
+    def _work_in(self, usable: Usable, partition: Partition, settings: StoreSettings) -> PartitionWork:
+        return PartitionWork(usable.database.files, partition, usable.least_version, settings, self._index_of)
+
+    def _index_of(self, file: DataFile) -> FileIndex:
+        index = self._surveyed.get(file.directory_path) or self._cached_index(file)
+        if index is None:
+            raise _IndexMissing
+        return index
+
+    def begin_sweep(self, store_bytes: int) -> None:
+        self._folds.begin_sweep(max(self._least_sweep_bytes, SWEPT_SHARE * store_bytes))
+        self._round = {}
+
+    def note_flush(self, version: int, store_bytes: int) -> None:
+        """The round begins again, so that late points of today need not wait for the work on years of history."""
         if version % SWEEP_EVERY_FLUSHES == 0:
-            self.folds.begin_sweep()
+            self.begin_sweep(store_bytes)
+        self._round = {}
         self._flushes_until_rewrite = max(0, self._flushes_until_rewrite - 1)
 
-    def note_done(self, choice: Choice, written: Iterable[Indexed]) -> None:
+    def note_surveyed(self, indexes: Mapping[str, FileIndex]) -> None:
+        self._surveyed = indexes
+
+    def note_done(self, choice: Choice, written: Iterable[DataFile]) -> None:
         if choice.is_fold:
-            self.folds.note_folded(written)
+            self._folds.note_folded(written, is_merge=choice.flushes > 1)
         if choice.flushes == 1:
             self._stopped_rewrites = 0
+        # The job may have changed a partition that the round has passed.
+        last = max([last for _, last in choice.spans])
+        if choice.database in self._round:
+            self._round[choice.database] = max(self._round[choice.database], last + 1)
         self._allow_larger_merges()
 
     def note_stopped(self, choice: Choice, *, is_memory_full: bool) -> None:
@@ -211,76 +195,81 @@ class Chooser:
         self._merge_cells = min(2 * self._merge_cells, self._most_cells)
 
 
-def undamaged(files: Sequence[Indexed], damaged: Container[str]) -> Sequence[Indexed]:
-    """The files of a database that may be compacted: those that are newer than all damaged ones."""
-    newest = max((file.version for file, _ in files if file.directory_path in damaged), default=None)
-    return files if newest is None else [entry for entry in files if entry[0].version > newest]
+def _partitions_in(
+    databases: Sequence[Usable], states: set[PartitionState], before: Mapping[str, int]
+) -> Iterator[tuple[Usable, Partition]]:
+    for usable in databases:
+        database = usable.database
+        for partition in database.files.partitions_in(states, before.get(database.path, inf)):
+            yield usable, partition
+
+
+def _batch(partitions: Iterable[tuple[Usable, Partition]]) -> Iterator[tuple[Usable, Partition]]:
+    files = 0
+    for usable, partition in partitions:
+        yield usable, partition
+        files += len(partition.files)
+        if files >= _FILES_PER_STEP:
+            return
+
+
+def _survey_for(work: PartitionWork) -> Survey | None:
+    files = tuple(islice((file for file in reversed(work.files) if not file.is_surveyed), SURVEY_FILES))
+    return Survey(work.database, files) if files else None
+
+
+def _defer(databases: Sequence[Usable], batch: Sequence[tuple[Usable, Partition]]) -> Survey | None:
+    """Leave partitions without urgent work to the round. If other changed ones are left, the choice must go on."""
+    deferred: dict[str, dict[Partition, PartitionState]] = {}
+    for usable, partition in batch:
+        deferred.setdefault(usable.database.path, {})[partition] = PartitionState.DEFERRED
+    for usable in databases:
+        database = usable.database
+        database.files = database.files.with_states(deferred.get(database.path, {}))
+    left = next(_partitions_in(databases, {PartitionState.CHANGED}, {}), None)
+    return None if left is None else Survey(left[0].database.path)
+
+
+def _record(database: Database, states: Mapping[Partition, PartitionState], round_ends: dict[str, int]) -> None:
+    """Store the new states of partitions, and join those that have waited only for these. The round takes them next."""
+    files = database.files.with_states(states)
+    for partition, state in states.items():
+        if state is not partition.state and state in (PartitionState.TIDY, PartitionState.AWAITS_SWEEP):
+            before, files = files, joined_around(files, partition.first)
+            if files is not before:
+                round_ends[database.path] = max(round_ends[database.path], partition.first + 1)
+    database.files = files
 
 
 def next_split(
-    databases: Mapping[str, Sequence[Indexed]], splits: Mapping[str, BucketSplit], most_bytes: float
-) -> Choice | None:
-    """The newest file that mixes buckets which go to different groups."""
-    for path in sorted(splits):
-        for file, index in reversed(databases.get(path, ())):
-            if file.size <= most_bytes and len({splits[path][bucket] for bucket in index.buckets}) > 1:
-                return Choice(path, ((file, index),), ((file.min_time, file.max_time),), 1, is_split=True)
+    databases: Sequence[Usable], splits: Mapping[str, BucketSplit], most_bytes: float
+) -> Choice | Survey | None:
+    """The latest file that mixes buckets which go to different groups, or a survey of files that may do so."""
+    for usable in databases:
+        path = usable.database.path
+        if path not in splits:
+            continue
+        files = (
+            file for file in mixed_files(usable.database.files, splits[path]) if file.version >= usable.least_version
+        )
+        for file in files:
+            if file.facts is None:
+                others = (each for each in islice(files, SURVEY_FILES - 1) if each.facts is None)
+                return Survey(path, (file, *others))
+            if file.size <= most_bytes:
+                return Choice(path, (file,), ((file.min_time, file.max_time),), 1, is_split=True)
     return None
 
 
-def _runs(flushes: Sequence[_Flush], settings: StoreSettings) -> Iterator[list[_Flush]]:
-    """Neighbouring flushes that are worth merging."""
-    small = sum(not _is_large(flush, settings) for flush in flushes)
-    start = 0
-    while start < len(flushes):
-        run, is_full = _similar(flushes, start, settings)
-        is_worth = is_full or len(run) >= settings.compact_at_tiers
-        if is_worth and _are_in_order(run, settings):
-            run = list(takewhile(lambda flush: not _is_large(flush, settings), run)) or run[:1]
-            is_worth = small >= settings.ordered_at_tiers and len(run) >= settings.compact_at_tiers
-        if is_worth:
-            yield run
-        start += len(run)
+def mixed_files(files: FileSet, split: BucketSplit) -> Iterator[DataFile]:
+    """The files that may have buckets which go to different groups. The latest one comes first."""
+    known: dict[BucketShares | None, bool] = {None: True}
 
+    def is_mixed(shares: BucketShares | None) -> bool:
+        if shares is not None and shares not in known:
+            known[shares] = len({split[bucket] for bucket in shares.buckets}) > 1
+        return known[shares]
 
-def _similar(flushes: Sequence[_Flush], start: int, settings: StoreSettings) -> tuple[list[_Flush], bool]:
-    """The flush at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
-
-    None is much larger than all newer ones together. So a file must grow a lot before its points are written again.
-    Size is counted in cells, because values that repeat take as much work as others, but hardly any bytes.
-    """
-    first = flushes[start]
-    run, size, cells = [first], first.size, first.cells
-
-    def fits(flush: _Flush) -> bool:
-        return size + flush.size <= settings.compacted_max_bytes and cells + flush.cells <= settings.compacted_max_cells
-
-    for at in range(start + 1, len(flushes)):
-        flush = flushes[at]
-        if flush.cells > _OLDER_FLUSH_FACTOR * cells or not fits(flush):
-            break
-        run.append(flush)
-        size += flush.size
-        cells += flush.cells
-    return run, len(run) > 1 and not fits(first)
-
-
-def _is_large(flush: _Flush, settings: StoreSettings) -> bool:
-    return flush.size >= settings.large_flush_bytes or 2 * flush.cells >= settings.compacted_max_cells
-
-
-def _are_in_order(run: Sequence[_Flush], settings: StoreSettings) -> bool:
-    """True if a merge would only put files one behind the other.
-
-    Each device then has many rows in each file, and those of newer files are later.
-    """
-    files = [each for flush in reversed(run) for each in flush.files]
-    if sum(file.rows for file, _ in files) < settings.many_device_rows * sum(len(index.devices) for _, index in files):
-        return False
-    newest: dict[str, int] = {}
-    for _, index in files:
-        for device, first, last in index.time_ranges():
-            if first <= newest.get(device, LEAST_TIME):
-                return False
-            newest[device] = last
-    return True
+    for page in reversed(files.pages):
+        if any(map(is_mixed, page.bytes_by_shares)):
+            yield from (file for file in reversed(page.files) if file.facts is None or is_mixed(file.facts.shares))

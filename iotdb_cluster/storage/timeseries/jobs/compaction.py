@@ -8,10 +8,11 @@ from iotdb_cluster.errors import Corruption, FileDamaged
 from iotdb_cluster.storage.columns.blocks import ColumnKey, DeviceRows
 from iotdb_cluster.storage.columns.sparse import is_sparse
 from iotdb_cluster.storage.columns.widening import WidenedSeries
-from iotdb_cluster.storage.timeseries.jobs.choice import Choice
 from iotdb_cluster.storage.timeseries.jobs.file_rows import WideMerge, pieces_of
-from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name, needed_deletions
+from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
 from iotdb_cluster.storage.timeseries.memory.deletions import DeletionList, Span, spans_left
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
     Layout,
     Share,
@@ -22,13 +23,15 @@ from iotdb_cluster.storage.timeseries.parquet.file_layout import (
     split_layout,
     suits_one_file,
 )
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
-from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest, save_manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.storage.timeseries.parquet.merging import merged, regrouped
 from iotdb_cluster.storage.timeseries.parquet.opened_files import OpenedFiles
-from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, verify_file
 from iotdb_cluster.storage.timeseries.parquet.writer import TEMPORARY_SUFFIX, write_data_file
 from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.paths import series_path
 
@@ -38,16 +41,16 @@ _FOOTERS_BYTES = 64 << 20
 
 @dataclass(slots=True)
 class CompactionTask:
-    """Input and result of a compaction. `base` is the durable manifest. `manifest` is None if the job stopped early."""
+    """Input and result of a compaction. `base` is the durable catalog. `catalog` is None if the job stopped early."""
 
-    base: Manifest
+    base: Catalog
+    files: FileSet
+    """All files of the database. They are those of `base`, but may have newer facts."""
     choice: Choice
     widened: WidenedSeries
     """Those of the schema of `base`. With later ones, a backup of the new files would not fit its schema."""
-    written: list[Indexed] = field(default_factory=list)
-    files: tuple[DataFile, ...] = ()
-    """All files of the database afterwards."""
-    manifest: Manifest | None = None
+    written: list[DataFile] = field(default_factory=list)
+    catalog: Catalog | None = None
 
 
 class _Stopped(Exception):
@@ -55,9 +58,9 @@ class _Stopped(Exception):
 
 
 class CompactionJob(Job):
-    """Rewrites the chosen files, and makes a manifest durable that names the new files instead.
+    """Rewrites the chosen files, and makes a catalog durable that names the new files instead.
 
-    It applies only the deletions of the manifest, so the files still hold the state at `covered`. It calls
+    It applies only the deletions of the catalog, so the files still hold the state at `covered`. It calls
     `should_stop` before each write with its bytes, and after each read with 0. A job that stops early, or finds a
     damaged file, changes nothing.
     """
@@ -66,6 +69,7 @@ class CompactionJob(Job):
         self,
         place: StoreDirectory,
         task: CompactionTask,
+        access: FileAccess,
         on_finish: Callable[[], None],
         on_end: Callable[[], None],
         should_stop: Callable[[int], bool],
@@ -73,27 +77,36 @@ class CompactionJob(Job):
         super().__init__(on_finish, on_end)
         self._place = place
         self._task = task
+        self._access = access
         self._should_stop = should_stop
-        self._next_file = task.base.next_file
-        self._version = max(file.version for file, _ in task.choice.files)
+        self._root = task.base.root
+        self._next_file = self._root.next_file
+        self._version = max(file.version for file in task.choice.files)
+        self._inputs: list[Indexed] = []
 
     def _work(self) -> None:
         task = self._task
-        if not all(self._is_intact(file) for file, _ in task.choice.files):
+        if not all(map(self._is_intact, task.choice.files)):
             return
-        sources = [index.devices for _, index in task.choice.files]
         split = self._place.splits.get(task.choice.database)
         try:
+            self._inputs = [(file, self._access.index_of(file)) for file in task.choice.files]
+            sources = [index.devices for _, index in self._inputs]
+            written: list[Indexed] = []
             for (signature, devices), span in product(split_layout(self._outputs(), sources, split), task.choice.spans):
                 found = self._write(signature, devices, span)
                 if found is not None:
-                    task.written.append(found)
+                    written.append(found)
+                    task.written.append(surveyed(*found))
         except (_Stopped, FileDamaged):
             self._remove_written()
             return
-        manifest = self._manifest()
-        save_manifest(self._place.disk, self._place.directory, manifest)
-        task.manifest = manifest
+        # The next job uses the names of a stopped one again, so their indexes must not enter the cache earlier.
+        for file, index in written:
+            self._access.keep_index(file, index)
+        catalog = task.base.with_files(task.choice.database, task.files.replaced(task.choice.files, task.written))
+        root = replace(self._root, next_file=self._next_file, format=self._place.settings.format)
+        task.catalog = save_catalog(self._place.disk, self._place.directory, replace(catalog, root=root))
 
     def _is_intact(self, file: DataFile) -> bool:
         """Parquet's own checksums leave out the footer and the headers of pages. A new file would hide their damage."""
@@ -105,7 +118,7 @@ class CompactionJob(Job):
         return True
 
     def _outputs(self) -> Layout:
-        inputs = self._task.choice.files
+        inputs = self._inputs
         keys = {(name, data_type) for _, index in inputs for name, (_, data_type) in index.columns.items()}
         kind_cells = self._place.settings.kind_cells
         shares = [(file, share) for file, index in inputs for share in shares_of_file(index)]
@@ -133,7 +146,7 @@ class CompactionJob(Job):
 
     def _without_deleted_series(self, file: DataFile, share: Share) -> Iterator[Share]:
         """Leave out the series that are deleted whole. Such a series may exist again with another type."""
-        later = [deletion for deletion in self._task.base.deletions if deletion.number > file.clean]
+        later = [deletion for deletion in self._root.deletions if deletion.number > file.clean]
         if not later:
             yield share
             return
@@ -149,8 +162,8 @@ class CompactionJob(Job):
 
     def _write(self, signature: Signature, devices: frozenset[str] | None, span: Span) -> Indexed | None:
         task, settings = self._task, self._place.settings
-        plan = self._place.plan(task.choice.database, self._next_file, self._version, task.base, signature)
-        files = [each for each in task.choice.files if devices is None or not devices.isdisjoint(each[1].devices)]
+        plan = self._place.plan(task.choice.database, self._next_file, self._version, self._root, signature)
+        files = [each for each in self._inputs if devices is None or not devices.isdisjoint(each[1].devices)]
         columns = task.widened.with_former_keys(signature)
         self._next_file += 1
 
@@ -160,7 +173,7 @@ class CompactionJob(Job):
 
         def rows() -> Iterator[DeviceRows]:
             opened = OpenedFiles(self._place.disk, self._place.directory, _FOOTERS_BYTES, self._place.health)
-            deletions, row_target = task.base.deletions, settings.rows_per_row_group_with(len(signature))
+            deletions, row_target = self._root.deletions, settings.rows_per_row_group_with(len(signature))
             if _are_wide(files, len(signature), settings):
                 merge = WideMerge(opened, files, deletions, span, select, devices, task.widened.with_former_keys)
                 return merge.row_groups(signature, row_target, max(1, settings.piece_cells // row_target))
@@ -174,25 +187,8 @@ class CompactionJob(Job):
         if self._should_stop(next_bytes):
             raise _Stopped
 
-    def _manifest(self) -> Manifest:
-        task, base, path = self._task, self._task.base, self._task.choice.database
-        gone = {file.name for file, _ in task.choice.files}
-        kept = [file for file in base.files if file.database == path and file.name not in gone]
-        files = [*kept, *(file for file, _ in task.written)]
-        task.files = tuple(sorted(files, key=lambda file: (file.version, file.name)))
-        databases = [
-            replace(database, files=task.files) if database.path == path else database for database in base.databases
-        ]
-        return replace(
-            base,
-            databases=tuple(databases),
-            deletions=needed_deletions(base.deletions, databases),
-            next_file=self._next_file,
-            format=self._place.settings.format,
-        )
-
     def _remove_written(self) -> None:
-        for file, _ in self._task.written:
+        for file in self._task.written:
             self._place.disk.remove(f"{self._place.directory}/{file.directory_path}")
         self._task.written.clear()
         begun = f"{self._place.directory}/{self._task.choice.database}/{file_name(self._next_file - 1)}"

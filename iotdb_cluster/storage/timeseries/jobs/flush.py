@@ -4,16 +4,20 @@ The runtime's thread begins and finishes a job; any thread may run it. A job rea
 writes new files. It takes effect when its manifest is durable. If the node crashes before, a start removes the files.
 """
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
+
+import numpy as np
 
 from iotdb_cluster.errors import Corruption, RequestError
 from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.storage.columns.widening import WidenedSeries
 from iotdb_cluster.storage.timeseries.jobs.leftovers import EmptyDirectories
-from iotdb_cluster.storage.timeseries.jobs.partitions import Partitions, load_of
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns, without_deleted
+from iotdb_cluster.storage.timeseries.memory.deletions import Span, concerns, without_deleted
 from iotdb_cluster.storage.timeseries.memory.memtable import MemoryTable
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, PageFile, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.catalog_health import CatalogHealth
 from iotdb_cluster.storage.timeseries.parquet.file_health import FileHealth
 from iotdb_cluster.storage.timeseries.parquet.file_layout import (
@@ -22,12 +26,14 @@ from iotdb_cluster.storage.timeseries.parquet.file_layout import (
     select_for_file,
     split_layout,
 )
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet, Page
 from iotdb_cluster.storage.timeseries.parquet.format import Signature
-from iotdb_cluster.storage.timeseries.parquet.manifest import DatabaseContent, Manifest, save_manifest
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile, Manifest
 from iotdb_cluster.storage.timeseries.parquet.merging import rows_within
+from iotdb_cluster.storage.timeseries.parquet.partitions import Load, possible_times
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess
 from iotdb_cluster.storage.timeseries.parquet.writer import FilePlan, row_groups, write_data_file
-from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.deleted_rows import checked
+from iotdb_cluster.storage.timeseries.read.deleted_rows import hiding_in, is_deleted_whole, surveyed, uncounted
 from iotdb_cluster.storage.timeseries.schema.file import (
     Change,
     SchemaMark,
@@ -40,6 +46,9 @@ from iotdb_cluster.storage.timeseries.schema.file import (
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
 from iotdb_cluster.types.buckets import BucketSplit
 from iotdb_cluster.types.disk import Disk
+
+_COUNTED_FILES_MAX = 1_024
+"""A flush counts the deleted rows of so many files of a database, if their indexes are cached. Surveys do the rest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,27 +123,24 @@ class DatabaseToFlush:
     """A database when the flush began. `memory` no longer changes."""
 
     path: str
-    files: tuple[Indexed, ...]
+    files: FileSet
     memory: MemoryTable
-    bare_content: DatabaseContent
+    deleted_spans: Sequence[Span]
 
 
 @dataclass(slots=True)
 class FlushTask:
-    """Input and result of a flush. `base` is the new manifest without its files and the schema changes.
-
-    `files` holds the files of each database after the flush.
-    """
+    """Input and result of a flush. `base` is the root of the new catalog, without the schema changes."""
 
     base: Manifest
+    page_files: Mapping[Page, PageFile]
     databases: tuple[DatabaseToFlush, ...]
     schema_changes: Iterable[Change]
     version: int
     widened: WidenedSeries
     repaired: tuple[Corruption, ...] = ()
     """The damage of the catalog that this flush ends. `base` then has no schema, and the changes create all of it."""
-    files: dict[str, tuple[Indexed, ...]] = field(default_factory=dict)
-    manifest: Manifest | None = None
+    catalog: Catalog | None = None
 
     def forget_memory(self) -> None:
         """Free the flushed points block by block. Freeing all at once would block the other threads for long."""
@@ -144,51 +150,70 @@ class FlushTask:
 
 
 class FlushJob(Job):
-    """Writes the frozen memory tables to files, then the manifest that covers everything up to an entry.
+    """Writes the frozen memory tables to files, then the catalog that covers everything up to an entry.
 
-    It also finds out how much of the older files is deleted. The manifest no longer names those without points.
+    It also looks at the older files that new deletions affect. The catalog no longer names those without points.
     """
 
     def __init__(
-        self, place: StoreDirectory, task: FlushTask, on_finish: Callable[[], None], on_end: Callable[[], None]
+        self,
+        place: StoreDirectory,
+        task: FlushTask,
+        access: FileAccess,
+        on_finish: Callable[[], None],
+        on_end: Callable[[], None],
     ) -> None:
         super().__init__(on_finish, on_end)
         self._place = place
         self._task = task
+        self._access = access
         self._next_file = task.base.next_file
 
     def _work(self) -> None:
-        task, clean = self._task, self._task.base.next_deletion - 1
-        contents: list[DatabaseContent] = []
+        task, disk, directory = self._task, self._place.disk, self._place.directory
+        file_sets: dict[str, FileSet] = {}
         for database in task.databases:
-            deletions = [each for each in task.base.deletions if concerns(each, database.path)]
-            old = [found for each in database.files if (found := checked(each, deletions, clean)) is not None]
-            files = task.files[database.path] = (*old, *(self._write(database) if database.memory else ()))
-            contents.append(replace(database.bare_content, files=tuple(file for file, _ in files)))
+            files = self._after_deletions(database)
+            written = list(self._write(database, files)) if database.memory else []
+            file_sets[database.path] = files.replaced((), written)
         changes = list(task.schema_changes)
         schema, self._next_file = save_changes(self._place, task.base.schema, changes, self._next_file)
-        manifest = replace(
-            task.base,
-            databases=tuple(contents),
-            deletions=needed_deletions(task.base.deletions, contents),
-            next_file=self._next_file,
-            schema=schema,
-        )
-        save_manifest(self._place.disk, self._place.directory, manifest)
-        task.manifest = manifest
-        self._place.empty_directories.remove(self._place.disk, self._place.directory, manifest)
+        root = replace(task.base, next_file=self._next_file, schema=schema)
+        task.catalog = save_catalog(disk, directory, Catalog(root, file_sets, task.page_files))
+        self._place.empty_directories.remove(disk, directory, root)
 
-    def _write(self, database: DatabaseToFlush) -> Iterator[Indexed]:
+    def _after_deletions(self, database: DatabaseToFlush) -> FileSet:
+        if not database.deleted_spans:
+            return database.files
+        deletions = [each for each in self._task.base.deletions if concerns(each, database.path)]
+        clean = self._task.base.next_deletion - 1
+        near = {file.name: file for span in database.deleted_spans for file in database.files.between(*span)}
+        old: list[DataFile] = []
+        new: list[DataFile] = []
+        counted = 0
+        for file in near.values():
+            late = hiding_in(file, deletions)
+            if not late:
+                continue
+            old.append(file)
+            if is_deleted_whole(file, late):
+                continue
+            index = self._access.cached_index(file) if counted < _COUNTED_FILES_MAX else None
+            counted += index is not None
+            new.append(uncounted(file) if index is None else surveyed(file, index, late, clean))
+        return database.files.replaced(old, new)
+
+    def _write(self, database: DatabaseToFlush, older: FileSet) -> Iterator[DataFile]:
         blocks = [without_deleted(rows, clean, self._task.base.deletions) for rows, clean in database.memory.parts()]
         by_kind = joined_by_kind([self._task.widened.convert(rows) for rows in blocks if len(rows)])
-        for parts in _by_partition(by_kind, database.files, self._place.settings):
+        for parts in _by_partition(by_kind, older):
             files = layout_of_blocks(parts, self._place.settings.kind_cells)
             split = self._place.splits.get(database.path)
             for signature, devices in split_layout(files, [part.devices for part in parts], split):
                 own = parts if devices is None else select_for_file(parts, signature, devices)
                 yield from self._write_file(database.path, signature, own)
 
-    def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[Indexed]:
+    def _write_file(self, path: str, signature: Signature, parts: Sequence[DeviceRows]) -> Iterator[DataFile]:
         plan = self._place.plan(path, self._next_file, self._task.version, self._task.base, signature)
         self._next_file += 1
         order = MergedOrder(parts)
@@ -200,25 +225,46 @@ class FlushJob(Job):
 
         found = write_data_file(self._place.disk, plan, rows)
         if found is not None:
-            yield found
+            self._access.keep_index(*found)
+            yield surveyed(*found)
 
 
-def _by_partition(
-    blocks: Sequence[DeviceRows], files: Iterable[Indexed], settings: StoreSettings
-) -> Iterator[list[DeviceRows]]:
-    """The rows of blocks, for each partition that has some."""
+def _by_partition(blocks: Sequence[DeviceRows], files: FileSet) -> Iterator[list[DeviceRows]]:
+    """The rows of blocks, for each partition that has some. They may cause a partition to be halved."""
+    for span, parts in _by_span(blocks, files.span_at):
+        spans = files.spans_for(span, [Load(*_times_of(rows), rows.points) for rows in parts])
+        for _, own in _by_span(parts, partial(_span_among, spans)):
+            yield own
+
+
+def _by_span(blocks: Sequence[DeviceRows], span_at: Callable[[int], Span]) -> Iterator[tuple[Span, list[DeviceRows]]]:
+    """Divide rows among spans. It visits only those with rows, although years of others may lie between them."""
+    found: dict[Span, list[DeviceRows]] = {}
+    span: Span | None = None
+    for rows in blocks:
+        first, last = _times_of(rows)
+        if span is None or not span[0] <= first <= span[1]:
+            span = span_at(first)
+        if last <= span[1]:
+            found.setdefault(span, []).append(rows)
+            continue
+        times = np.sort(rows.times)
+        at = 0
+        while at < len(times):
+            span = span_at(times.item(at))
+            own = possible_times(span)
+            found.setdefault(span, []).append(rows_within(rows, own))
+            at = int(times.searchsorted(own[1], "right"))
+    return ((each, found.pop(each)) for each in sorted(found))
+
+
+def _span_among(spans: Sequence[Span], time: int) -> Span:
+    return spans[bisect_right(spans, time, key=lambda span: span[0]) - 1]
+
+
+def _times_of(rows: DeviceRows) -> Span:
     # For small blocks, `argmin` and `argmax` take a third of the time of `min` and `max`.
-    loads = [
-        (rows.times.item(rows.times.argmin()), rows.times.item(rows.times.argmax()), rows.points) for rows in blocks
-    ]
-    partitions = Partitions([*map(load_of, files), *loads], settings)
-    found: dict[int, list[DeviceRows]] = {}
-    for rows, (first, last, _) in zip(blocks, loads, strict=True):
-        numbers = partitions.numbers(first, last)
-        for number in numbers:
-            if len(part := rows if len(numbers) == 1 else rows_within(rows, partitions.span(number))):
-                found.setdefault(number, []).append(part)
-    return (found.pop(number) for number in sorted(found))
+    return rows.times.item(rows.times.argmin()), rows.times.item(rows.times.argmax())
 
 
 def save_changes(
@@ -246,16 +292,3 @@ def save_changes(
 def file_name(number: int) -> str:
     """The name of a data file. No number is used twice in a group's directory."""
     return f"{number:010d}.parquet"
-
-
-def needed_deletions(deletions: Iterable[Deletion], databases: Sequence[DatabaseContent]) -> tuple[Deletion, ...]:
-    """The deletions that still affect one of the files."""
-    return tuple(
-        deletion
-        for deletion in deletions
-        if any(
-            concerns(deletion, database.path)
-            for database in databases
-            if any(deletion.hides_in(file.clean, file.min_time, file.max_time) for file in database.files)
-        )
-    )

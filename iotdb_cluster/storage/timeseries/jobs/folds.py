@@ -5,19 +5,20 @@ years. So a fold must either change a fair share of what it writes, or be rare:
 
 - A partition is folded whenever half of its rows are late. It has then doubled since its last fold.
 - Otherwise a file is folded at most once between two *sweeps*, and only if many readers gain from it.
-- A sweep comes about once a week, and folds all the rest.
+- A sweep comes about once a week, and folds the rest. A deleted series leaves a few deleted points in all history, so
+  one sweep rewrites only a share of a store for such points.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
 import numpy as np
 
-from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, Span
-from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 
 SWEEP_EVERY_FLUSHES = 168
 """With a flush each hour, that is a week. Flushes are counted in the manifest, so a restart delays no sweep."""
@@ -26,10 +27,15 @@ _LATE_SHARE = 1 / 2
 _SLOWED_SHARE = 1 / 4
 _DELETED_SHARE = 1 / 64
 
+SWEPT_SHARE = 1 / 16
+"""So much of a store may be written again in one sweep, only to drop a few deleted points of each file."""
+
 _EDGE = 64
 """Collectors often repeat their last rows. So while a partition is filled, an overlap with its last 64th may wait."""
 
-Flushes = Sequence[Sequence[Indexed]]
+IndexOf = Callable[[DataFile], FileIndex]
+
+Flushes = Sequence[Sequence[DataFile]]
 """The files of one partition by version, oldest first."""
 
 
@@ -47,45 +53,49 @@ class FoldPolicy:
 
     def __init__(self) -> None:
         self._folded: set[str] = set()
-        self._is_sweeping = False
+        self.is_sweeping = False
+        self._sweep_bytes: float = 0
+        """What this sweep may still write for a few deleted points."""
 
-    def begin_sweep(self) -> None:
+    def begin_sweep(self, most_bytes: float) -> None:
         self._folded.clear()
-        self._is_sweeping = True
+        self.is_sweeping = True
+        self._sweep_bytes = most_bytes
 
     def end_sweep(self) -> None:
-        self._is_sweeping = False
+        self.is_sweeping = False
 
-    def note_folded(self, written: Iterable[Indexed]) -> None:
-        self._folded.update(file.directory_path for file, _ in written)
+    def note_folded(self, written: Iterable[DataFile], *, is_merge: bool) -> None:
+        for file in written:
+            self._folded.add(file.directory_path)
+            if not is_merge:
+                self._sweep_bytes -= file.size
 
-    def wants_merge(self, flushes: Flushes, *, is_filling: bool, has_many: bool) -> bool:
+    def wants_merge(self, flushes: Flushes, index_of: IndexOf, *, is_filling: bool, has_many: bool) -> bool:
         """True if all flushes of a partition should be merged. With `has_many`, their number alone slows readers."""
         spans = [span_of(files) for files in flushes]
         edge = (max(last for _, last in spans) - min(spans)[0]) // _EDGE if is_filling else 0
         if not (has_many or _reach_back(spans, edge)):
             return False
-        overlap = _overlap_of(flushes, edge)
+        overlap = _overlap_of(flushes, index_of, edge)
         if overlap.late >= _LATE_SHARE:
             return True
-        if any(file.directory_path in self._folded for files in flushes for file, _ in files):
+        if any(file.directory_path in self._folded for files in flushes for file in files):
             return False
-        if self._is_sweeping:
+        if self.is_sweeping:
             return overlap.late > 0 or not is_filling
         return has_many or overlap.slowed >= _SLOWED_SHARE
 
-    def wants_rewrite(self, source: Indexed, deletions: Iterable[Deletion]) -> bool:
+    def wants_rewrite(self, file: DataFile) -> bool:
         """True if a file should be written without its deleted rows. Not if they have expired, and more will follow."""
-        file, index = source
-        if not index.deleted or file.directory_path in self._folded:
+        if file.facts is None or file.facts.deleted is None or file.directory_path in self._folded:
             return False
-        final = [each for each in deletions if each.since != LEAST_TIME or each.until >= file.max_time]
-        deleted_rows = sum([index.deleted.get(deletion.number, 0) for deletion in final])
-        return deleted_rows > (0 if self._is_sweeping else _DELETED_SHARE * file.rows)
+        takes_any = self.is_sweeping and self._sweep_bytes > 0
+        return file.facts.deleted.final > (0 if takes_any else _DELETED_SHARE * file.rows)
 
 
-def span_of(files: Sequence[Indexed]) -> Span:
-    return min(file.min_time for file, _ in files), max(file.max_time for file, _ in files)
+def span_of(files: Sequence[DataFile]) -> Span:
+    return min(file.min_time for file in files), max(file.max_time for file in files)
 
 
 def _reach_back(spans: Sequence[Span], edge: int) -> bool:
@@ -94,14 +104,14 @@ def _reach_back(spans: Sequence[Span], edge: int) -> bool:
     return any(first <= end - edge for (first, _), end in zip(spans[1:], ends, strict=False))
 
 
-def _overlap_of(flushes: Flushes, edge: int) -> Overlap:
+def _overlap_of(flushes: Flushes, index_of: IndexOf, edge: int) -> Overlap:
     all_rows: Counter[str] = Counter()
     late_rows: Counter[str] = Counter()
     ends: dict[str, int] = {}
     for files in flushes:
         # Files of one flush may share a device, with different series. They do not overlap each other.
         older_ends = ends.copy()
-        for _, index in files:
+        for index in map(index_of, files):
             device_rows = np.add.reduceat(index.parts.rows[:], index.part_starts[:-1]).tolist()
             for (device, first, last), rows in zip(index.time_ranges(), device_rows, strict=True):
                 all_rows[device] += rows

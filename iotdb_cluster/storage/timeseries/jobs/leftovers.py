@@ -1,5 +1,6 @@
 """Removes what a crash or a dropped database has left in a group's directory."""
 
+from collections.abc import Iterable
 from threading import Lock
 
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
@@ -12,9 +13,12 @@ STAGED_DIRECTORY = "staged"
 """The directory for files of other members until they are installed. No database has this name."""
 
 
-def remove_leftovers(disk: Disk, directory: str, manifest: Manifest) -> None:
-    """Remove all files and directories that neither the manifest nor a running move needs."""
-    named = set(manifest.paths)
+def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Iterable[str] = ()) -> None:
+    """Remove all files and directories that neither the manifest nor a running move needs.
+
+    If `manifest` is the root of a catalog, `more` must have all other paths of that catalog.
+    """
+    named = {*manifest.paths, *more}
     kept_directories = {database.path for database in manifest.databases}
     kept_names = {MANIFEST_FILE, STAGED_DIRECTORY, MOVES_DIRECTORY, *named}
     moves = set(recorded_moves(disk, directory)) - set(manifest.ended_moves)

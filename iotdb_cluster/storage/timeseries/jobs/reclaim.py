@@ -5,12 +5,15 @@ deletes points and gains no room would delete more of them.
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import NamedTuple
 
-from iotdb_cluster.storage.timeseries.jobs.choice import Choice
-from iotdb_cluster.storage.timeseries.read.database import Indexed
-from iotdb_cluster.storage.timeseries.read.deleted_rows import deleted_share
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.disk import Wait, WaitingSpace
+
+_COMPARED_FILES_MAX = 1_024
+"""The choice runs in a turn, so it takes the best of so many files that fit."""
 
 
 class Reclaim(NamedTuple):
@@ -29,41 +32,39 @@ class Reclaimer:
         self._underestimated: dict[str, int] = {}
         """For each file whose rewrite has stopped, the room that the next attempt waits for."""
 
-    def choose(self, files: Iterable[Indexed], reclaim: Reclaim) -> Choice | None:
+    def choose(self, files: Iterable[DataFile], reclaim: Reclaim) -> Choice | None:
         """Of the files that fit, the one that frees most for each byte that is written."""
-        ready = [source for source in files if self._wait_of(source, reclaim) is Wait.TURN]
-        if not ready:
+        ready = (file for file in files if self._wait_of(file, reclaim) is Wait.TURN)
+        file = max(islice(ready, _COMPARED_FILES_MAX), key=lambda file: file.deleted_share, default=None)
+        if file is None:
             return None
-        file, index = max(ready, key=deleted_share)
-        return Choice(file.database, ((file, index),), ((file.min_time, file.max_time),), 1)
+        return Choice(file.database, (file,), ((file.min_time, file.max_time),), 1)
 
     def note_stopped(self, choice: Choice) -> None:
         """The new file did not fit. The estimate counts values, but the deleted ones may have taken few bytes.
 
         With widened series, the new file may even be larger than the old one. So each further attempt needs more room.
         """
-        for file, _ in choice.files:
+        for file in choice.files:
             tried_bytes = self._underestimated.get(file.directory_path, 0)
             self._underestimated[file.directory_path] = max(file.size, 2 * tried_bytes)
 
-    def waiting(self, files: Iterable[Indexed], reclaim: Reclaim) -> Iterator[WaitingSpace]:
+    def waiting(self, files: Iterable[DataFile], reclaim: Reclaim) -> Iterator[WaitingSpace]:
         """For any thread."""
-        for source in files:
-            if size := deleted_bytes(source):
-                wait = self._wait_of(source, reclaim)
-                missing = self._needed_bytes(source) - reclaim.most_bytes if wait is Wait.ROOM else 0
+        for file in files:
+            if size := deleted_bytes(file):
+                wait = self._wait_of(file, reclaim)
+                missing = self._needed_bytes(file) - reclaim.most_bytes if wait is Wait.ROOM else 0
                 yield WaitingSpace(wait, size, missing)
 
-    def _wait_of(self, source: Indexed, reclaim: Reclaim) -> Wait:
-        if deleted_share(source) < reclaim.least_share:
+    def _wait_of(self, file: DataFile, reclaim: Reclaim) -> Wait:
+        if file.deleted_share < reclaim.least_share:
             return Wait.SCATTERED
-        return Wait.TURN if self._needed_bytes(source) <= reclaim.most_bytes else Wait.ROOM
+        return Wait.TURN if self._needed_bytes(file) <= reclaim.most_bytes else Wait.ROOM
 
-    def _needed_bytes(self, source: Indexed) -> int:
-        file, _ = source
-        return self._underestimated.get(file.directory_path, file.size - deleted_bytes(source))
+    def _needed_bytes(self, file: DataFile) -> int:
+        return self._underestimated.get(file.directory_path, file.size - deleted_bytes(file))
 
 
-def deleted_bytes(source: Indexed) -> int:
-    file, _ = source
-    return round(file.size * deleted_share(source))
+def deleted_bytes(file: DataFile) -> int:
+    return round(file.size * file.deleted_share)

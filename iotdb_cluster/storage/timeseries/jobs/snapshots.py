@@ -1,21 +1,24 @@
 """Snapshots of a store: its state after the log entry `covered`, and the files that belong to it."""
 
+from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from iotdb_cluster.errors import Corruption, MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory, file_name
 from iotdb_cluster.storage.timeseries.memory.deletions import concerns
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
 from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
 from iotdb_cluster.storage.timeseries.parquet.manifest import (
     MANIFEST_VERSION,
     DatabaseContent,
     DataFile,
     Manifest,
-    save_manifest,
 )
-from iotdb_cluster.storage.timeseries.parquet.reader import load_index, verify_footer
+from iotdb_cluster.storage.timeseries.parquet.reader import FileAccess, load_index, verify_footer
+from iotdb_cluster.storage.timeseries.pins import Pin
 from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
 from iotdb_cluster.storage.timeseries.schema.file import load_schema, whole_schema, write_schema
 from iotdb_cluster.storage.timeseries.schema.tree import SchemaTree
 from iotdb_cluster.types.disk import Disk
@@ -32,8 +35,13 @@ class SnapshotFile:
 
     path: str
     file: DataFile
-    index: FileIndex
     has_deletions: bool
+    access: FileAccess = field(compare=False, repr=False)
+
+    @property
+    def index(self) -> FileIndex:
+        """It may have to be read from the disk. Raise `FileDamaged`."""
+        return self.access.index_of(self.file)
 
     @property
     def start_times(self) -> tuple[tuple[str, int], ...]:
@@ -57,6 +65,8 @@ class StoreSnapshot:
 
     manifest: Manifest
     files: tuple[SnapshotFile, ...]
+    pins: tuple[Pin, ...] = field(default=(), compare=False)
+    """They keep the files on the disk until the snapshot is released."""
 
     @property
     def covered(self) -> EntryId:
@@ -90,22 +100,22 @@ def decode_snapshot(data: bytes) -> Manifest:
     return manifest
 
 
-def snapshot_of(manifest: Manifest, directory: str, indexed: Mapping[str, Indexed]) -> StoreSnapshot:
-    """Make a snapshot of a durable manifest. `indexed` maps the paths of its files to their indexes."""
+def snapshot_of(manifest: Manifest, directory: str, access: FileAccess, pins: tuple[Pin, ...]) -> StoreSnapshot:
+    """Make a snapshot of a durable manifest, whose files are pinned."""
     files: list[SnapshotFile] = []
     for file in manifest.files:
         files.append(
             SnapshotFile(
                 path=f"{directory}/{file.directory_path}",
                 file=file,
-                index=indexed[file.directory_path][1],
+                access=access,
                 has_deletions=any(
                     deletion.hides_in(file.clean, file.min_time, file.max_time) and concerns(deletion, file.database)
                     for deletion in manifest.deletions
                 ),
             )
         )
-    return StoreSnapshot(manifest, tuple(files))
+    return StoreSnapshot(manifest, tuple(files), pins)
 
 
 def restricted(manifest: Manifest, databases: set[str]) -> Manifest:
@@ -122,9 +132,8 @@ class InstallTask:
     staged: Mapping[str, str]
     next_file: int
     ended_moves: tuple[int, ...]
-    indexed: dict[str, Indexed] | None = None
     schema: SchemaTree | None = None
-    manifest: Manifest | None = None
+    catalog: Catalog | None = None
 
 
 class InstallJob(Job):
@@ -136,11 +145,17 @@ class InstallJob(Job):
     """
 
     def __init__(
-        self, place: StoreDirectory, task: InstallTask, on_finish: Callable[[], None], on_end: Callable[[], None]
+        self,
+        place: StoreDirectory,
+        task: InstallTask,
+        access: FileAccess,
+        on_finish: Callable[[], None],
+        on_end: Callable[[], None],
     ) -> None:
         super().__init__(on_finish, on_end)
         self._place = place
         self._task = task
+        self._access = access
 
     def _work(self) -> None:
         task, disk, directory = self._task, self._place.disk, self._place.directory
@@ -154,16 +169,18 @@ class InstallJob(Job):
                 raise MalformedInput(f"a file of the snapshot is damaged: {error}") from error
         next_file = task.next_file
         databases: list[DatabaseContent] = []
-        indexed: dict[str, Indexed] = {}
+        indexes: deque[Indexed] = deque(maxlen=self._place.settings.start_files)
         for database in task.received.databases:
+            deletions = [deletion for deletion in task.received.deletions if concerns(deletion, database.path)]
             files: list[DataFile] = []
             for file in database.files:
                 # The sender's name may belong to another file here.
                 here = replace(file, name=file_name(next_file))
                 next_file += 1
                 disk.rename(task.staged[file.directory_path], f"{directory}/{here.directory_path}")
-                files.append(here)
-                indexed[here.directory_path] = (here, _index(disk, directory, here))
+                index = _index(disk, directory, here)
+                files.append(surveyed(replace(here, facts=None), index, deletions, task.received.next_deletion - 1))
+                indexes.append((here, index))
             databases.append(replace(database, files=tuple(files)))
         series = {database.path: database.runs for database in databases}
         schema = write_schema(disk, directory, next_file, whole_schema(series))
@@ -175,8 +192,9 @@ class InstallJob(Job):
             schema=schema,
         )
         task.schema = load_schema(disk, directory, schema)
-        save_manifest(disk, directory, manifest)
-        task.indexed, task.manifest = indexed, manifest
+        task.catalog = save_catalog(disk, directory, Catalog.of(manifest, self._place.settings))
+        for file, index in indexes:
+            self._access.keep_index(file, index)
 
 
 def _index(disk: Disk, directory: str, file: DataFile) -> FileIndex:

@@ -18,7 +18,7 @@ import re
 import sys
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import lru_cache
 from itertools import accumulate
@@ -139,7 +139,7 @@ class HourIndex:
 class FileIndex:
     """Our data from the footer: where the rows of each device are, and which column holds a measurement.
 
-    It stays in memory as long as the file exists. So files share what is equal, and numbers take few bytes.
+    A cache keeps thousands of them. So files share what is equal, and numbers take few bytes.
     """
 
     devices: tuple[str, ...]
@@ -167,8 +167,13 @@ class FileIndex:
     hours: HourIndex | None = None
     statistics_rows: int | None = None
     """Parts with at least so many rows have statistics. None for a file from before format 4."""
-    deleted: dict[int, float] = field(default_factory=dict, compare=False)
-    """About how many rows are deleted, by the numbers of the deletions. The last flush has counted them."""
+
+    @property
+    def memory_bytes(self) -> int:
+        """An estimate for the cache. Most files share their names with others."""
+        offsets = 0 if self.hours is None else sum([segment.offsets.nbytes for segment in self.hours.segments])
+        texts = sum(map(len, self.digits)) + sum(map(len, self.fills))
+        return 3_000 + 12 * len(self.devices) + 16 * self.part_starts.at(len(self.devices)) + offsets + texts
 
     @property
     def is_sparse(self) -> bool:

@@ -1,30 +1,32 @@
-"""The manifest lists the content of a group's directory. It is one file, which is always replaced as a whole.
+"""A manifest is the plain list of a group's content. Snapshots, moves and backups carry one.
 
 Layout: one line of JSON with format, version, CRC-32 and length of the rest, then one JSON object.
 
-Version 1 lists the series itself, and has the names and data files of format 1. `migration.py` converts it.
+Version 1 lists the series itself, and has the names and data files of format 1. `jobs/format_1.py` converts it.
+Version 3 is the root of a catalog, which only a store's own directory has (`catalog.py`).
 """
 
 import base64
 import json
 import zlib
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import product
 from typing import Any
 
-from iotdb_cluster.errors import Corruption, MalformedInput, RequestError, UnknownVersion
+from iotdb_cluster.errors import MalformedInput, RequestError, UnknownVersion
 from iotdb_cluster.storage.columns.widening import WideKeys, WidenedSeries, wide_keys
 from iotdb_cluster.storage.timeseries.changed_ranges import ChangedRanges
 from iotdb_cluster.storage.timeseries.device_expiry import DeviceExpiry
 from iotdb_cluster.storage.timeseries.memory.deletions import NOTHING_DELETED, Deletion
+from iotdb_cluster.storage.timeseries.parquet.file_facts import FileFacts
 from iotdb_cluster.storage.timeseries.schema.file import SCHEMA_PREFIX, SchemaMark, decoded_runs, runs_of, series_change
 from iotdb_cluster.storage.timeseries.schema.tree import Series, SeriesRun, schema_of
 from iotdb_cluster.types.backlog import Backlog, Span
-from iotdb_cluster.types.damage import read_stored
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.format_1 import old_split, respelled
-from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, release_too_old, supports
+from iotdb_cluster.types.formats import FORMAT_2, NEWEST_FORMAT, Feature, supports
 from iotdb_cluster.types.generations import OLD_GENERATION, Generation
 from iotdb_cluster.types.identity import BEFORE_FIRST, EntryId
 from iotdb_cluster.types.lost_files import FileLoss
@@ -35,6 +37,7 @@ from iotdb_cluster.types.schema import Compression, DataType, Encoding, Measurem
 MANIFEST_FILE = "manifest"
 MANIFEST_FORMAT = "iotdb-cluster manifest"
 MANIFEST_VERSION = 2
+CATALOG_VERSION = 3
 CHECK_BLOCK_BYTES = 1 << 20
 """A file has a checksum for each block of this size, so that damage can be located."""
 _HEAD_MAX_BYTES = 256
@@ -59,6 +62,19 @@ class DataFile:
     size: int
     digest: bytes
     block_checks: tuple[int, ...]
+    facts: FileFacts | None = field(default=None, compare=False)
+    """Only a catalog stores them. A file from a plain manifest has none until a survey has read its index."""
+
+    @property
+    def is_surveyed(self) -> bool:
+        return self.facts is not None and self.facts.deleted is not None
+
+    @property
+    def deleted_share(self) -> float:
+        """About what share of the file is deleted, as far as that was counted."""
+        if self.facts is None or self.facts.deleted is None:
+            return 0
+        return min(1, self.facts.deleted.rows / self.rows)
 
     @property
     def directory_path(self) -> str:
@@ -133,42 +149,18 @@ class Manifest:
 
     def encode(self) -> bytes:
         """Encode the manifest. Equal manifests give equal bytes."""
-        body = "".join(self._body()).encode("ascii")
-        head = {
-            "format": MANIFEST_FORMAT,
-            "version": self.version,
-            "crc32": zlib.crc32(body),
-            "bytes": len(body),
-        }
-        return json.dumps(head).encode("ascii") + b"\n" + body
+        return framed(self.version, "".join(self.json_pieces()))
 
     @classmethod
     def decode(cls, data: bytes) -> "Manifest":
         """Decode the result of `encode`. Raise `UnknownVersion`, or `MalformedInput` with the offset of the damage."""
-        line, newline, body = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
-        if not newline:
-            raise MalformedInput("offset 0: not a manifest")
-        body = data[len(line) + 1 :]
-        try:
-            head = json.loads(line)
-            stated = (head["format"], head["version"], head["crc32"], head["bytes"])
-        except (ValueError, KeyError, TypeError) as error:
-            raise MalformedInput("offset 0: not a manifest") from error
-        version = stated[1]
-        if stated[0] != MANIFEST_FORMAT or type(version) is not int or version < 1:
-            raise MalformedInput("offset 0: not a manifest")
-        if version > MANIFEST_VERSION:
-            if _names_known_format(body):
-                raise MalformedInput(f"offset 0: its format has no manifests of version {version}")
-            raise UnknownVersion(f"a manifest of version {version}")
-        if stated[2:] != (zlib.crc32(body), len(body)):
-            raise MalformedInput(f"offset {len(line) + 1}: the checksum or length is wrong")
-        try:
-            return _manifest(json.loads(body), version)
-        except (ValueError, KeyError, TypeError, IndexError, RecursionError, RequestError) as error:
-            raise MalformedInput(f"offset {len(line) + 1}: {error}") from error
+        version, body = unframed(data)
+        if version == CATALOG_VERSION:
+            raise MalformedInput("offset 0: the root of a catalog, which lacks its files")
+        with decoding_json(len(data) - len(body)):
+            return manifest_from_json(json.loads(body), version)
 
-    def _body(self) -> Iterator[str]:
+    def json_pieces(self) -> Iterator[str]:
         """JSON in pieces, one for each database, so that no piece blocks other threads for long."""
         fixed: dict[str, Any] = {
             "covered": [self.covered.term, self.covered.index],
@@ -188,25 +180,56 @@ class Manifest:
         yield "]}\n"
 
 
+def framed(version: int, text: str) -> bytes:
+    """The bytes of a manifest with this JSON."""
+    body = text.encode("ascii")
+    head = {
+        "format": MANIFEST_FORMAT,
+        "version": version,
+        "crc32": zlib.crc32(body),
+        "bytes": len(body),
+    }
+    return json.dumps(head).encode("ascii") + b"\n" + body
+
+
+def unframed(data: bytes) -> tuple[int, bytes]:
+    """The version and the JSON of a manifest. Raise `UnknownVersion`, or `MalformedInput` with the offset."""
+    line, newline, body = data[: _HEAD_MAX_BYTES + 1].partition(b"\n")
+    if not newline:
+        raise MalformedInput("offset 0: not a manifest")
+    body = data[len(line) + 1 :]
+    try:
+        head = json.loads(line)
+        stated = (head["format"], head["version"], head["crc32"], head["bytes"])
+    except (ValueError, KeyError, TypeError) as error:
+        raise MalformedInput("offset 0: not a manifest") from error
+    version = stated[1]
+    if stated[0] != MANIFEST_FORMAT or type(version) is not int or version < 1:
+        raise MalformedInput("offset 0: not a manifest")
+    if version > CATALOG_VERSION:
+        if _names_known_format(body):
+            raise MalformedInput(f"offset 0: its format has no manifests of version {version}")
+        raise UnknownVersion(f"a manifest of version {version}")
+    if stated[2:] != (zlib.crc32(body), len(body)):
+        raise MalformedInput(f"offset {len(line) + 1}: the checksum or length is wrong")
+    return version, body
+
+
+@contextmanager
+def decoding_json(offset: int = 0) -> Iterator[None]:
+    """Turn each error that JSON of the wrong shape causes into `MalformedInput`."""
+    try:
+        yield
+    except (ValueError, KeyError, TypeError, IndexError, RecursionError, RequestError) as error:
+        raise MalformedInput(f"offset {offset}: {error}") from error
+
+
 def _names_known_format(body: bytes) -> bool:
     """No checksum covers the version of a manifest. But a later version would come with a later format."""
     try:
-        return _number(json.loads(body)["format"]) <= NEWEST_FORMAT
+        return whole_number(json.loads(body)["format"]) <= NEWEST_FORMAT
     except (ValueError, KeyError, TypeError, RecursionError):
         return False
-
-
-def load_manifest(disk: Disk, directory: str) -> Manifest | None:
-    """The manifest of a group's directory, or None. Raise `Corruption` or `ReleaseTooOld`."""
-    path = f"{directory}/{MANIFEST_FILE}"
-    if not disk.exists(path):
-        return None
-    try:
-        return Manifest.decode(read_stored(disk, path))
-    except UnknownVersion as error:
-        raise release_too_old(f"{path} is {error.message}") from error
-    except MalformedInput as error:
-        raise Corruption(path, 0, error.message) from error
 
 
 def save_manifest(disk: Disk, directory: str, manifest: Manifest) -> None:
@@ -214,12 +237,13 @@ def save_manifest(disk: Disk, directory: str, manifest: Manifest) -> None:
     disk.write_durably(f"{directory}/{MANIFEST_FILE}", manifest.encode())
 
 
+def file_json(file: DataFile) -> list[Any]:
+    numbers = file.version, file.clean, file.rows, file.min_time, file.max_time, file.size
+    return [file.name, *numbers, file.digest.hex(), file.block_checks]
+
+
 def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
-    files = [
-        [f.name, f.version, f.clean, f.rows, f.min_time, f.max_time, f.size, f.digest.hex(), list(f.block_checks)]
-        for f in database.files
-    ]
-    found: dict[str, Any] = {"path": database.path, "files": files}
+    found: dict[str, Any] = {"path": database.path, "files": list(map(file_json, database.files))}
     if version == 1:
         found["devices"] = _devices_json(database.series)
     elif database.runs:
@@ -237,14 +261,14 @@ def _database_json(database: DatabaseContent, version: int) -> dict[str, Any]:
     return found
 
 
-def _manifest(found: dict[str, Any], version: int) -> Manifest:
+def manifest_from_json(found: dict[str, Any], version: int) -> Manifest:
     term, index = found["covered"]
-    numbers = [_number(number) for number in found["next"]]
+    numbers = [whole_number(number) for number in found["next"]]
     databases = tuple(_database(database, version) for database in found["storage_groups"])
     if [database.path for database in databases] != sorted({database.path for database in databases}):
         raise ValueError("databases that are not in ascending order")
     return Manifest(
-        covered=EntryId(_number(term), _number(index)),
+        covered=EntryId(whole_number(term), whole_number(index)),
         context=base64.b64decode(found["context"], validate=True),
         databases=databases,
         deletions=tuple(_deletion(entry, version) for entry in found["deletions"]),
@@ -252,10 +276,10 @@ def _manifest(found: dict[str, Any], version: int) -> Manifest:
         next_version=numbers[1],
         next_deletion=numbers[2],
         next_created=numbers[3],
-        ended_moves=tuple(_number(move) for move in found.get("ended_moves", ())),
+        ended_moves=tuple(whole_number(move) for move in found.get("ended_moves", ())),
         schema=_schema(found["schema"]) if "schema" in found else None,
         version=version,
-        format=_number(found.get("format", FORMAT_2)),
+        format=whole_number(found.get("format", FORMAT_2)),
     )
 
 
@@ -263,29 +287,33 @@ def _database(found: dict[str, Any], version: int) -> DatabaseContent:
     path = _text(found["path"])
     check_database(respelled(path) if version == 1 else path)
     runs = _runs_of_devices(found["devices"]) if version == 1 else decoded_runs(path, found.get("series", ()))
-    files = tuple(_file(path, entry) for entry in found["files"])
+    files = tuple(file_from_json(path, entry) for entry in found["files"])
     changes, device_expiry = _marks(*found["marks"]) if "marks" in found else (ChangedRanges(), DeviceExpiry())
     if "refused" in found:
         number, refused = found["refused"]
-        device_expiry = DeviceExpiry(device_expiry.times, _path_times(refused), _number(number))
-    expired = _number(found.get("expired", NOTHING_DELETED))
-    generation = _number(found.get("generation", OLD_GENERATION))
+        device_expiry = DeviceExpiry(device_expiry.times, _path_times(refused), whole_number(number))
+    expired = whole_number(found.get("expired", NOTHING_DELETED))
+    generation = whole_number(found.get("generation", OLD_GENERATION))
     losses = tuple(_loss(*entry) for entry in found.get("lost", ()))
     return DatabaseContent(path, runs, files, expired, device_expiry, changes, generation, losses)
 
 
 def _loss(digest: Any, spans: Any) -> FileLoss:
-    return FileLoss(bytes.fromhex(digest), tuple(Span(_number(first), _number(last)) for first, last in spans))
+    return FileLoss(
+        bytes.fromhex(digest), tuple(Span(whole_number(first), whole_number(last)) for first, last in spans)
+    )
 
 
 def _marks(number: Any, taken: Any, waiting: Any, expired: Any) -> tuple[ChangedRanges, DeviceExpiry]:
     """The key `marks` holds both the changed ranges and the expired times of devices."""
-    spans = [tuple(Span(_number(a), _number(b), _text(path)) for a, b, path in each) for each in (taken, waiting)]
-    return ChangedRanges(Backlog(_number(number), *spans)), DeviceExpiry(_path_times(expired))
+    spans = [
+        tuple(Span(whole_number(a), whole_number(b), _text(path)) for a, b, path in each) for each in (taken, waiting)
+    ]
+    return ChangedRanges(Backlog(whole_number(number), *spans)), DeviceExpiry(_path_times(expired))
 
 
 def _path_times(pairs: Any) -> dict[str, int]:
-    return {_text(path): _number(time) for path, time in pairs}
+    return {_text(path): whole_number(time) for path, time in pairs}
 
 
 def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:
@@ -300,7 +328,11 @@ def _devices_json(series: Iterable[Series]) -> dict[str, list[list[Any]]]:
 
 def _runs_of_devices(devices: Any) -> tuple[SeriesRun, ...]:
     return runs_of(
-        (_number(created), device, Measurement(_text(name), DataType(kind), Encoding(encoding), Compression(packing)))
+        (
+            whole_number(created),
+            device,
+            Measurement(_text(name), DataType(kind), Encoding(encoding), Compression(packing)),
+        )
         for device, entries in dict(devices).items()
         for name, kind, encoding, packing, created in entries
     )
@@ -310,7 +342,7 @@ def _schema(entry: list[Any]) -> SchemaMark:
     name, size, crc32, compact_bytes = entry
     if "/" in name or not name.startswith(SCHEMA_PREFIX):
         raise ValueError(f"{name!r} is not the name of a schema file")
-    return SchemaMark(_text(name), _number(size), _number(crc32), _number(compact_bytes))
+    return SchemaMark(_text(name), whole_number(size), whole_number(crc32), whole_number(compact_bytes))
 
 
 def _deletion_json(deletion: Deletion) -> list[Any]:
@@ -328,30 +360,23 @@ def _deletion(entry: list[Any], version: int) -> Deletion:
     check_pattern(respelled(_text(path)) if version == 1 else _text(path))
     exceptions = frozenset(map(_text, more.pop() if len(more) == 3 else ()))
     listed = more.pop() if len(more) == 2 else None
-    buckets = None if listed is None else frozenset(map(_number, listed))
+    buckets = None if listed is None else frozenset(map(whole_number, listed))
     (since,) = more or [LEAST_TIME]
-    return Deletion(_number(number), path, _number(until), _number(since), buckets, exceptions)
+    return Deletion(whole_number(number), path, whole_number(until), whole_number(since), buckets, exceptions)
 
 
-def _file(database: str, entry: list[Any]) -> DataFile:
+def file_from_json(database: str, entry: list[Any], facts: FileFacts | None = None) -> DataFile:
+    """A start runs this for each file, so it tests the types of all numbers at once."""
     name, version, clean, rows, min_time, max_time, size, digest, checks = entry
-    if "/" in name or name.startswith("."):
+    if "/" in _text(name) or name.startswith("."):
         raise ValueError(f"{name!r} is not the name of a data file")
-    return DataFile(
-        name=_text(name),
-        database=database,
-        version=_number(version),
-        clean=_number(clean),
-        rows=_number(rows),
-        min_time=_number(min_time),
-        max_time=_number(max_time),
-        size=_number(size),
-        digest=bytes.fromhex(digest),
-        block_checks=tuple(_number(check) for check in checks),
-    )
+    if set(map(type, (version, clean, rows, min_time, max_time, size, *checks))) != {int}:
+        raise ValueError(f"the entry of {name} has something else in place of a whole number")
+    digest = bytes.fromhex(digest)
+    return DataFile(name, database, version, clean, rows, min_time, max_time, size, digest, tuple(checks), facts)
 
 
-def _number(value: object) -> int:
+def whole_number(value: object) -> int:
     if type(value) is not int:
         raise ValueError(f"{value!r} is not a whole number")
     return value

@@ -3,7 +3,7 @@
 from collections import OrderedDict
 from collections.abc import Container, Hashable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import takewhile
 from threading import Lock
@@ -105,6 +105,12 @@ def load_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
     return index
 
 
+def verified_index(disk: Disk, directory: str, file: DataFile) -> FileIndex:
+    """Verify the footer of a file, and load its index. Raise `Corruption`."""
+    verify_footer(disk, f"{directory}/{file.directory_path}", file)
+    return load_index(disk, directory, file)
+
+
 _ENTRY_BYTES = 500
 """The memory of an entry in a cache, without the contents of its arrays."""
 
@@ -159,6 +165,10 @@ class ReadCache:
             while self._bytes > self.limit_bytes:
                 self._bytes -= self._kept.popitem(last=False)[1][1]
 
+    def forget(self, key: Hashable) -> None:
+        with self._lock:
+            self._bytes -= self._kept.pop(key, (None, 0))[1]
+
 
 @dataclass(frozen=True, slots=True)
 class FileAccess:
@@ -167,6 +177,26 @@ class FileAccess:
     opened: OpenedFiles
     cache: ReadCache
     statistics: ReadCache
+    indexes: ReadCache = field(default_factory=lambda: ReadCache(0))
+
+    def index_of(self, file: DataFile) -> FileIndex:
+        """The index of a file that the caller has pinned. Raise `FileDamaged`, and note the damage for its repair."""
+        index = self.cached_index(file)
+        if index is None:
+            try:
+                index = verified_index(self.opened.disk, self.opened.directory, file)
+            except Corruption as damage:
+                self.opened.note_damage(file.directory_path, damage)
+                raise FileDamaged(str(damage)) from damage
+            self.keep_index(file, index)
+        return index
+
+    def cached_index(self, file: DataFile) -> FileIndex | None:
+        index: FileIndex | None = self.indexes.get(file.directory_path)
+        return index
+
+    def keep_index(self, file: DataFile, index: FileIndex) -> None:
+        self.indexes.put(file.directory_path, index, index.memory_bytes)
 
 
 class FileReader:

@@ -36,7 +36,7 @@ from iotdb_cluster.storage.timeseries.read.chunks import (
     chunks_of,
     searched,
 )
-from iotdb_cluster.storage.timeseries.read.database import DatabaseView
+from iotdb_cluster.storage.timeseries.read.database import NO_FILES, DatabaseView
 from iotdb_cluster.storage.timeseries.read.deletion_lookup import ALL_MEASUREMENTS, deletion_lookup
 from iotdb_cluster.storage.timeseries.read.widened_files import file_sources
 from iotdb_cluster.types.paths import WILDCARD
@@ -81,7 +81,8 @@ class DatabaseReader:
 
     def over(self, rows: DeviceRows) -> "DatabaseReader":
         """A reader of the same devices that has only these rows, which are merged already."""
-        return DatabaseReader(DatabaseView(self.database, self.devices, (), (MemoryBlock(rows, 0),), ()), self._access)
+        view = DatabaseView(self.database, self.devices, NO_FILES, (MemoryBlock(rows, 0),), ())
+        return DatabaseReader(view, self._access)
 
     def spans(self, first: int, last: int, *, newest_first: bool) -> Iterator[tuple[int, int]]:
         """Divide a range of times from one end on, so that each span meets about twice as many new sources."""

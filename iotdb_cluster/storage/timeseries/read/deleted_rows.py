@@ -9,48 +9,56 @@ from numpy.typing import NDArray
 from iotdb_cluster.storage.columns.values import Times
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, spans_left
 from iotdb_cluster.storage.timeseries.memory.device_masks import affected_devices
+from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS, DeletedRows, facts_of
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
-from iotdb_cluster.storage.timeseries.read.database import Indexed
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import WILDCARD, is_prefix
 from iotdb_cluster.types.precision import LEAST_TIME
 
 
-def checked(source: Indexed, deletions: Sequence[Deletion], clean: int) -> Indexed | None:
-    """Compare a file with all deletions that concern its database. `clean` is the number of the last one.
+def hiding_in(file: DataFile, deletions: Sequence[Deletion]) -> list[Deletion]:
+    """Of the deletions that concern the database of a file, those that may hide some of its points."""
+    return [each for each in deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
 
-    Return None if everything is deleted. If nothing is, the returned file has the new `clean`. Otherwise, the index
-    keeps the estimated number of deleted rows.
+
+def is_deleted_whole(file: DataFile, deletions: Sequence[Deletion]) -> bool:
+    """True if the times and buckets of a file prove that none of its points is left."""
+    of_all = [each for each in deletions if _has_all_devices(each, file)]
+    return not spans_left(of_all, file.clean, file.min_time, file.max_time)
+
+
+def uncounted(file: DataFile) -> DataFile:
+    """A file that a new deletion may affect. A survey will count its rows."""
+    return file if file.facts is None else replace(file, facts=replace(file.facts, deleted=None))
+
+
+def surveyed(file: DataFile, index: FileIndex, deletions: Sequence[Deletion] = (), clean: int = 0) -> DataFile:
+    """A file with all its facts. `deletions` are all that concern its database, and `clean` is the last number.
+
+    If they turn out to remove nothing, the file has applied them, and gets the new `clean`.
     """
-    file, index = source
-    late = [each for each in deletions if each.hides_in(file.clean, file.min_time, file.max_time)]
+    facts = file.facts or facts_of(index, file.size)
+    file = replace(file, facts=replace(facts, deleted=NO_DELETED_ROWS))
+    late = hiding_in(file, deletions)
     if not late:
-        return source
-    of_all = [each for each in late if _has_all_devices(each, source)]
-    if not spans_left(of_all, file.clean, file.min_time, file.max_time):
-        return None
-    known = index.deleted.copy()
-    index.deleted.clear()
-    for each in late:
-        if each.number not in known:
-            known[each.number] = _deleted_rows(index, each)
-        index.deleted[each.number] = known[each.number]
-    return source if any(index.deleted.values()) else (replace(file, clean=clean), index)
+        return file
+    counts = [(each, _deleted_rows(index, each)) for each in late]
+    if not any(rows for _, rows in counts):
+        return replace(file, clean=clean)
+    deleted = DeletedRows(
+        rows=sum([rows for _, rows in counts]),
+        expired=sum([rows for each, rows in counts if each.since == LEAST_TIME and _has_all_devices(each, file)]),
+        final=sum([rows for each, rows in counts if each.since != LEAST_TIME or each.until >= file.max_time]),
+        greatest=max([rows for _, rows in counts]),
+        deletions=len(late),
+    )
+    return replace(file, facts=replace(facts, deleted=deleted))
 
 
-def deleted_share(source: Indexed) -> float:
-    """About what share of a file is deleted, as the last flush has counted it. For any thread."""
-    file, index = source
-    return min(1, sum(index.deleted.copy().values()) / file.rows)
-
-
-def is_expiry_of(deletion: Deletion, source: Indexed) -> bool:
-    """True if a deletion removes the oldest points of all devices of a file."""
-    return deletion.since == LEAST_TIME and _has_all_devices(deletion, source)
-
-
-def _has_all_devices(deletion: Deletion, source: Indexed) -> bool:
-    file, index = source
-    return is_prefix(deletion.path, file.database) and index.lies_in(deletion.buckets)
+def _has_all_devices(deletion: Deletion, file: DataFile) -> bool:
+    if not is_prefix(deletion.path, file.database):
+        return False
+    return deletion.buckets is None or (file.facts is not None and file.facts.shares.lie_in(deletion.buckets))
 
 
 def _deleted_rows(index: FileIndex, deletion: Deletion) -> float:

@@ -3,6 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from itertools import product
+from math import inf
 
 import numpy as np
 
@@ -130,7 +131,7 @@ def open_reader(view: SeriesView, access: FileAccess, condition: Filter | None) 
     """Open a reader for a view of a series. The filter must be checked already."""
     first, last = time_bounds(condition)
     segments = [Segment(low, high, age, part) for age, part, low, high in parts_between(view, access, first, last)]
-    for age, memory in enumerate(view.memory, len(view.files)):
+    for age, memory in enumerate(view.memory, segments[-1].age + 1 if segments else 0):
         points = memory.points(first, last)
         if len(points):
             segments.append(Segment(int(points.times[0]), int(points.times[-1]), age, points))
@@ -143,8 +144,9 @@ def parts_between(
     view: SeriesView, access: FileAccess, first: int, last: int
 ) -> Iterator[tuple[int, WholePart, int, int]]:
     """The parts with points between two times: the position of the file, the part, and the times of it that count."""
-    for age, (file, index) in enumerate(view.files):
-        if file.max_time >= first and file.min_time <= last and _has_series(view, index):
+    for age, file in enumerate(view.files.between(first, last)):
+        index = access.index_of(file)
+        if _has_series(view, index):
             reader = _reader_of(view, access, file, index)
             spans = spans_left(view.deletions, file.clean, first, last)
             for (low, high), part in product(spans, _parts_with_values(view, index)):
@@ -164,21 +166,33 @@ def last_in(view: SeriesView, access: FileAccess, first: int, last: int) -> tupl
         here = memory.last(first if found is None else found[0] + 1, last)
         found = found if here is None else here
     # Late points give old partitions the newest versions. So files are searched by time, and the version breaks ties.
-    newest = len(view.files)
-    for age, (file, index) in sorted(enumerate(view.files), key=lambda each: -each[1][0].max_time):
-        least = first if found is None else found[0] + (age < newest)
-        if file.max_time < least or file.min_time > last or not _has_series(view, index):
-            continue
-        reader = _reader_of(view, access, file, index)
-        for span in reversed(spans_left(view.deletions, file.clean, least, last)):
-            point = _last_in_file(reader, _parts_with_values(view, index), view, span)
+    newest = inf
+    for partition in view.files.partitions_between(first, last, newest_first=True):
+        for file in sorted(partition.files, key=lambda file: -file.max_time):
+            least = first if found is None else found[0] + (file.version < newest)
+            if file.max_time < least or file.min_time > last:
+                continue
+            point = _last_of_file(view, access, file, least, last)
             if point is not None:
-                found, newest = point, age
-                break
+                found, newest = point, file.version
+        if found is not None and not view.files.reaches(found[0], begun_before=partition.first):
+            break
     return found
 
 
-def _last_in_file(reader: FileReader, parts: list[Part], view: SeriesView, span: Span) -> Point | None:
+def _last_of_file(view: SeriesView, access: FileAccess, file: DataFile, first: int, last: int) -> Point | None:
+    index = access.index_of(file)
+    if not _has_series(view, index):
+        return None
+    reader = _reader_of(view, access, file, index)
+    for span in reversed(spans_left(view.deletions, file.clean, first, last)):
+        point = _last_in_span(reader, _parts_with_values(view, index), view, span)
+        if point is not None:
+            return point
+    return None
+
+
+def _last_in_span(reader: FileReader, parts: list[Part], view: SeriesView, span: Span) -> Point | None:
     low, high = span
     for part in reversed(parts):
         if part.max_time < low:

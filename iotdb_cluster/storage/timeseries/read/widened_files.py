@@ -88,7 +88,8 @@ def file_sources(view: DatabaseView, access: FileAccess) -> Iterator[FileSource]
     """The files of a view, oldest first. A file is several sources if its devices need different conversions."""
     # Most files of a database share the object of their columns.
     by_columns: dict[int, dict[WideKeys, frozenset[str]]] = {}
-    for file, index in view.files:
+    for file in view.files.between():
+        index = access.index_of(file)
         if view.widened and id(index.columns) not in by_columns:
             by_columns[id(index.columns)] = _classes_of(view, index)
         if classes := by_columns.get(id(index.columns)):

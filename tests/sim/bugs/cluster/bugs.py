@@ -24,9 +24,9 @@ from iotdb_cluster.errors import OutcomeUnknown
 from iotdb_cluster.server.query.scan.local_members import LocalMembers
 from iotdb_cluster.storage.columns.blocks import DeviceRows, MergedOrder
 from iotdb_cluster.storage.logstore.journal import Journal
-from iotdb_cluster.storage.timeseries.jobs.choice import Choice, _Candidates
 from iotdb_cluster.storage.timeseries.jobs.compaction import CompactionJob
 from iotdb_cluster.storage.timeseries.jobs.flush import FlushJob
+from iotdb_cluster.storage.timeseries.jobs.partition_work import Choice, PartitionWork
 from iotdb_cluster.storage.timeseries.jobs.snapshots import StoreSnapshot
 from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, DeletionList
 from iotdb_cluster.storage.timeseries.memory.memtable import ROWS_PER_BLOCK, MemoryTable
@@ -233,11 +233,11 @@ def flush_claims_more_than_it_covers(original: Any) -> Any:
     return begin_flush
 
 
-@bug(_Candidates, "_choice", budget=40)
+@bug(PartitionWork, "_choice", budget=40)
 def merge_skips_a_version(original: Any) -> Any:
     """Old points get a version above that of the file which has replaced them."""
 
-    def choice(self: _Candidates, flushes: Sequence[Any]) -> Choice:
+    def choice(self: PartitionWork, flushes: Sequence[Any]) -> Choice:
         found: Choice = original(self, [flushes[0], flushes[-1]] if len(flushes) > 2 else flushes)
         return found
 
@@ -251,7 +251,7 @@ def split_file_gets_a_new_version(original: Any) -> Any:
     def init(self: CompactionJob, *arguments: Any, **named: Any) -> None:
         original(self, *arguments, **named)
         if len(self._task.choice.spans) > 1:
-            self._version = self._task.base.next_version - 1
+            self._version = self._task.base.root.next_version - 1
 
     return init
 

@@ -18,7 +18,7 @@ def released_buckets_stay(self, entry_id, database, buckets):
 
 def mixed_files_are_left_behind(files, parts, room=None):
     """A move does not wait for the cut."""
-    return {file for file, index in files if index.lies_in(parts.get(file.database, frozenset()))}
+    return {file for file in files if file.facts and file.facts.shares.lie_in(parts.get(file.database, frozenset()))}
 
 
 def moved_deletions_reach_all_buckets(content, buckets):

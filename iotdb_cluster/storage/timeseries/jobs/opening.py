@@ -1,0 +1,55 @@
+"""What a start reads of a store: the catalog, the list of its directory, and the footers of the latest files."""
+
+from itertools import islice
+
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.timeseries.jobs.check import current_list, data_files_in
+from iotdb_cluster.storage.timeseries.jobs.flush import StoreDirectory
+from iotdb_cluster.storage.timeseries.jobs.format_1 import migrate
+from iotdb_cluster.storage.timeseries.jobs.leftovers import remove_leftovers
+from iotdb_cluster.storage.timeseries.memory.deletions import concerns
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog
+from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_VERSION, DataFile, Manifest
+from iotdb_cluster.storage.timeseries.parquet.reader import WAY_OUT, FileAccess, verified_index
+from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
+from iotdb_cluster.types.identity import LogIndex
+
+
+def open_catalog(place: StoreDirectory, at_least: LogIndex) -> Catalog:
+    """The catalog of a directory, which has all of its files. Format 1 is converted. Raise `Corruption`."""
+    disk, directory = place.disk, place.directory
+    stored = current_list(disk, directory, place.settings, at_least)
+    if isinstance(stored, Manifest) and stored.version != MANIFEST_VERSION:
+        remove_leftovers(disk, directory, stored)
+        stored = migrate(place, stored)
+    present = set(data_files_in(disk, directory))
+    for file in stored.files:
+        if file.directory_path not in present:
+            raise Corruption(f"{directory}/{file.directory_path}", 0, "the file is missing", WAY_OUT)
+    return Catalog.of(stored, place.settings) if isinstance(stored, Manifest) else stored
+
+
+def with_latest_indexes(catalog: Catalog, access: FileAccess, count: int) -> Catalog:
+    """Load the indexes of the latest files, which most queries and merges need, and complete their facts.
+
+    Raise `Corruption` if one of their footers is damaged. The other files are verified when they are first read.
+    """
+    latest = [
+        file
+        for files in catalog.file_sets.values()
+        for file in islice((file for page in reversed(files.pages) for file in reversed(page.files)), count)
+    ]
+    latest.sort(key=lambda file: file.max_time, reverse=True)
+    incomplete: dict[str, list[tuple[DataFile, DataFile]]] = {}
+    root = catalog.root
+    for file in latest[:count]:
+        index = verified_index(access.opened.disk, access.opened.directory, file)
+        access.keep_index(file, index)
+        if not file.is_surveyed:
+            deletions = [deletion for deletion in root.deletions if concerns(deletion, file.database)]
+            complete = surveyed(file, index, deletions, root.next_deletion - 1)
+            incomplete.setdefault(file.database, []).append((file, complete))
+    for database, pairs in incomplete.items():
+        old, new = zip(*pairs, strict=True)
+        catalog = catalog.with_files(database, catalog.file_sets[database].replaced(old, new, None))
+    return catalog

@@ -1,0 +1,266 @@
+"""Finds the compactions that one partition needs.
+
+Merged files get the greatest of their versions. So a merge takes all files of its partition from its least to its
+greatest version, and none of them may cross a border. Otherwise an overwritten point would return. It may leave out
+only files that share no device with its own. A file that is split or written again keeps its version.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import groupby, takewhile
+from math import inf
+
+from iotdb_cluster.storage.timeseries.jobs.folds import FoldPolicy, IndexOf, span_of
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState, load_of
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.formats import Feature, supports
+from iotdb_cluster.types.precision import LEAST_TIME
+
+_OLDER_FLUSH_FACTOR = 1.5
+"""A flush joins a merge if it has at most this many times the cells of all newer ones in it."""
+_EXPIRED_WEIGHT = 1 / 3
+"""Rows count less if a deletion removes the oldest points of a whole database, as a time to live does.
+
+The next such deletion will remove more of the same file. It is written again only if some of its rows stay for long.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """The files of a database to be rewritten, oldest first, and the spans of the partitions that they cover."""
+
+    database: str
+    files: tuple[DataFile, ...]
+    spans: tuple[Span, ...]
+    flushes: int
+    """The number of versions among the files."""
+    is_split: bool = False
+    """True if a move waits for it."""
+    is_fold: bool = False
+    """True if it is for late or deleted points (`folds.py`)."""
+
+
+@dataclass(slots=True)
+class _Flush:
+    """The files of one version that have times of one partition."""
+
+    files: list[DataFile] = field(default_factory=list)
+    borders: int = 0
+    """The most borders that one of the files crosses."""
+    size: int = 0
+    cells: int = 0
+    rows: int = 0
+    deleted: float = 0
+    """About how many of the rows are deleted."""
+    deletions: int = 0
+    """The greatest number of deletions in one of the files."""
+    left_bytes: float = 0
+    """At most about so many bytes are left without the deleted rows."""
+
+    def add(self, file: DataFile, borders: int) -> None:
+        assert file.facts is not None and file.facts.deleted is not None, "a survey comes before any choice"
+        deleted = file.facts.deleted
+        self.files.append(file)
+        self.borders = max(self.borders, borders)
+        self.size += file.size
+        self.cells += file.facts.cells
+        self.rows += file.rows
+        self.deleted += deleted.rows - (1 - _EXPIRED_WEIGHT) * deleted.expired
+        # The file keeps all of them in the catalog, as long as one has deleted some of its rows.
+        self.deletions = max(self.deletions, deleted.deletions)
+        self.left_bytes += file.size * (1 - deleted.greatest / file.rows)
+
+
+class PartitionWork:
+    """The possible compactions of one partition. All of its `files` must be surveyed before any is asked for.
+
+    Most questions need only the facts of the files. `index_of` is called for the others, and may raise.
+    """
+
+    def __init__(
+        self, files: FileSet, partition: Partition, least_version: float, settings: StoreSettings, index_of: IndexOf
+    ) -> None:
+        """Files before `least_version` are left alone. `settings` have the present limits of a merge."""
+        self.partition = partition
+        self.database = partition.files[0].database
+        self._all_files = files
+        self._settings = settings
+        self._index_of = index_of
+        overlapping = files.between(*partition.span)
+        self.files = [file for file in overlapping if file.version >= least_version]
+        """The files with times of the partition, oldest first. Some may begin in an earlier one."""
+        self.is_whole = len(self.files) == len(overlapping)
+        self.is_filling = overlapping[-1].version == files.newest_version
+
+    @cached_property
+    def _families(self) -> list[list[_Flush]]:
+        """The flushes that may be merged with each other, newest first. Usually, that is all of the partition."""
+        is_large = sum([load_of(file).cells for file in self.files]) > self._settings.partition_cells
+        is_divided = is_large or self.partition.state is PartitionState.JOINED
+        families = _families_of(self.files, self._index_of) if is_divided else [self.files]
+        return [self._flushes_of(files) for files in families if files]
+
+    def _flushes_of(self, files: Sequence[DataFile]) -> list[_Flush]:
+        first, last = self.partition.span
+        flushes: dict[int, _Flush] = {}
+        for file in reversed(files):
+            is_inside = first <= file.min_time and file.max_time <= last
+            borders = 0 if is_inside else len(self._all_files.spans_over(file.min_time, file.max_time)) - 1
+            flushes.setdefault(file.version, _Flush()).add(file, borders)
+        return list(flushes.values())
+
+    def _mergeable(self) -> Iterator[list[_Flush]]:
+        """Neighbouring flushes of which no file crosses a border."""
+        for flushes in self._families:
+            for borders, adjacent in groupby(flushes, lambda flush: flush.borders):
+                if not borders:
+                    yield list(adjacent)
+
+    def merges(self) -> Iterator[Choice]:
+        """Runs of flushes with a similar size. Those of a joined partition are folds, so that they are rationed."""
+        if self.partition.state is not PartitionState.JOINED:
+            for flushes in self._mergeable():
+                yield from map(self._choice, _runs(flushes, self._settings, self._index_of))
+
+    def rewrites(self, most_bytes: float) -> Iterator[Choice]:
+        """Flushes with many deleted rows or many deletions, of which at most `most_bytes` would be left."""
+        settings = self._settings
+        for flush in (flush for flushes in self._families for flush in flushes if flush.left_bytes <= most_bytes):
+            if (
+                flush.deleted > settings.compact_at_deleted * flush.rows
+                or flush.deletions >= settings.compact_at_deletions
+            ):
+                yield self._choice([flush])
+
+    def folds(self, policy: FoldPolicy, most_bytes: float) -> Iterator[Choice]:
+        """Work that writes much for a small change: a join, late or deleted points, a new border, an earlier format."""
+        if self.partition.state is PartitionState.JOINED:
+            for flushes in self._mergeable():
+                yield from map(self._choice, _longest_runs(flushes, self._settings))
+        for flushes in self._families:
+            yield from self._folds_of(flushes, policy, most_bytes)
+
+    def _folds_of(self, flushes: list[_Flush], policy: FoldPolicy, most_bytes: float) -> Iterator[Choice]:
+        settings = self._settings
+        size = sum([flush.size for flush in flushes])
+        cells = sum([flush.cells for flush in flushes])
+        fits = size <= settings.compacted_max_bytes and cells <= settings.compacted_max_cells
+        has_many = not self.is_filling and len(flushes) > settings.compact_at_tiers
+        files = [flush.files for flush in reversed(flushes)]
+        is_wanted = policy.wants_merge(files, self._index_of, is_filling=self.is_filling, has_many=has_many)
+        is_due = is_wanted and not _are_in_order(flushes, settings, self._index_of)
+        if is_due and fits and not any(flush.borders for flush in flushes):
+            yield replace(self._choice(flushes), is_fold=True)
+        for flush in (flush for flush in flushes if flush.left_bytes <= most_bytes):
+            # One border does no harm, unless it prevents a merge.
+            if flush.borders > (0 if is_due else 1) or self._has_earlier_format(flush):
+                yield self._choice([flush])
+            elif any(map(policy.wants_rewrite, flush.files)):
+                yield replace(self._choice([flush]), is_fold=True)
+
+    def _has_earlier_format(self, flush: _Flush) -> bool:
+        lacks_statistics = any(file.facts is not None and not file.facts.has_statistics for file in flush.files)
+        return lacks_statistics and supports(self._settings.format, Feature.FILE_STATISTICS)
+
+    def _choice(self, flushes: Sequence[_Flush]) -> Choice:
+        files = tuple([each for flush in flushes for each in flush.files][::-1])
+        return Choice(self.database, files, tuple(self._all_files.spans_over(*span_of(files))), len(flushes))
+
+
+def _families_of(files: Sequence[DataFile], index_of: IndexOf) -> list[list[DataFile]]:
+    """Divide files so that those with a common device or of the same kind stay together, in their order."""
+    kinds = {load_of(file).kind for file in files}
+    if len(kinds) < 2:
+        return [list(files)]
+    devices_of: dict[int, set[str]] = {kind: set() for kind in sorted(kinds)}
+    for file in files:
+        devices_of[load_of(file).kind].update(index_of(file).devices)
+    families: list[tuple[set[int], set[str]]] = []
+    for kind, devices in devices_of.items():
+        members = {kind}
+        for related in [family for family in families if not devices.isdisjoint(family[1])]:
+            families.remove(related)
+            members |= related[0]
+            devices |= related[1]
+        families.append((members, devices))
+    return [[file for file in files if load_of(file).kind in members] for members, _ in families]
+
+
+def _longest_runs(flushes: Sequence[_Flush], settings: StoreSettings) -> Iterator[list[_Flush]]:
+    """Neighbouring flushes of any size that fit into one merge."""
+    start = 0
+    while start < len(flushes):
+        run, _ = _similar(flushes, start, settings, inf)
+        if len(run) > 1:
+            yield run
+        start += len(run)
+
+
+def _runs(flushes: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf) -> Iterator[list[_Flush]]:
+    """Neighbouring flushes that are worth merging."""
+    small = sum(not _is_large(flush, settings) for flush in flushes)
+    start = 0
+    while start < len(flushes):
+        run, is_full = _similar(flushes, start, settings)
+        is_worth = is_full or len(run) >= settings.compact_at_tiers
+        if is_worth and _are_in_order(run, settings, index_of):
+            run = list(takewhile(lambda flush: not _is_large(flush, settings), run)) or run[:1]
+            is_worth = small >= settings.ordered_at_tiers and len(run) >= settings.compact_at_tiers
+        if is_worth:
+            yield run
+        start += len(run)
+
+
+def _similar(
+    flushes: Sequence[_Flush], start: int, settings: StoreSettings, factor: float = _OLDER_FLUSH_FACTOR
+) -> tuple[list[_Flush], bool]:
+    """The flush at `start`, and older ones up to the limits of a merge. True if one more like the first would not fit.
+
+    None has more than `factor` times the cells of all newer ones together. So a file must grow a lot before its points
+    are written again.
+    """
+    first = flushes[start]
+    run, size, cells = [first], first.size, first.cells
+
+    def fits(flush: _Flush) -> bool:
+        return size + flush.size <= settings.compacted_max_bytes and cells + flush.cells <= settings.compacted_max_cells
+
+    for at in range(start + 1, len(flushes)):
+        flush = flushes[at]
+        if flush.cells > factor * max(1, cells) or not fits(flush):
+            break
+        run.append(flush)
+        size += flush.size
+        cells += flush.cells
+    return run, len(run) > 1 and not fits(first)
+
+
+def _is_large(flush: _Flush, settings: StoreSettings) -> bool:
+    return flush.size >= settings.large_flush_bytes or 2 * flush.cells >= settings.compacted_max_cells
+
+
+def _are_in_order(run: Sequence[_Flush], settings: StoreSettings, index_of: IndexOf) -> bool:
+    """True if a merge would only put files one behind the other.
+
+    Each device then has many rows in each file, and those of newer files are later.
+    """
+    files = [each for flush in reversed(run) for each in flush.files]
+    rows = sum([file.rows for file in files])
+    # Each bucket has a device, so the facts alone rule out most runs.
+    least_devices = sum([len(file.facts.shares.buckets) for file in files if file.facts is not None])
+    if rows < settings.many_device_rows * least_devices:
+        return False
+    indexes = list(map(index_of, files))
+    if rows < settings.many_device_rows * sum([len(index.devices) for index in indexes]):
+        return False
+    newest: dict[str, int] = {}
+    for index in indexes:
+        for device, first, last in index.time_ranges():
+            if first <= newest.get(device, LEAST_TIME):
+                return False
+            newest[device] = last
+    return True

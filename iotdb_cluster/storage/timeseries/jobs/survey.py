@@ -1,0 +1,75 @@
+"""A survey reads the indexes of some files in the background, so that no turn has to.
+
+It finds the facts of files from before format 9, counts the deleted rows of old files, and loads the indexes that
+the choice of a compaction needs.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from iotdb_cluster.errors import FileDamaged
+from iotdb_cluster.storage.timeseries.jobs.flush import Job, StoreDirectory
+from iotdb_cluster.storage.timeseries.memory.deletions import concerns
+from iotdb_cluster.storage.timeseries.parquet.catalog import Catalog, save_catalog
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.storage.timeseries.read.deleted_rows import surveyed
+
+SURVEY_FILES = 64
+"""One survey finds the facts of so many files. A flush may have to wait for it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The files of a database whose indexes are needed. Without files, the choice only needs another turn."""
+
+    database: str
+    files: tuple[DataFile, ...] = ()
+
+
+@dataclass(slots=True)
+class SurveyTask:
+    """Input and result of a survey. `files` are those of the database, first before it and then after it."""
+
+    base: Catalog
+    survey: Survey
+    files: FileSet
+    may_save: bool
+    """Facts that are not saved now go into the catalog of the next job."""
+    indexes: dict[str, FileIndex] = field(default_factory=dict)
+    catalog: Catalog | None = None
+
+
+class SurveyJob(Job):
+    """Like a compaction, it knows only the deletions of the catalog. It notes a damaged file, and goes on."""
+
+    def __init__(
+        self,
+        place: StoreDirectory,
+        task: SurveyTask,
+        index_of: Callable[[DataFile], FileIndex],
+        on_finish: Callable[[], None],
+        on_end: Callable[[], None],
+    ) -> None:
+        super().__init__(on_finish, on_end)
+        self._place = place
+        self._task = task
+        self._index_of = index_of
+
+    def _work(self) -> None:
+        task, root = self._task, self._task.base.root
+        for file in task.survey.files:
+            with suppress(FileDamaged):
+                task.indexes[file.directory_path] = self._index_of(file)
+        old = [file for file in task.survey.files if not file.is_surveyed and file.directory_path in task.indexes]
+        if not old:
+            return
+        deletions = [deletion for deletion in root.deletions if concerns(deletion, task.survey.database)]
+        new = [surveyed(file, task.indexes[file.directory_path], deletions, root.next_deletion - 1) for file in old]
+        task.files = task.files.replaced(old, new, None)
+        if task.may_save:
+            catalog = task.base.with_files(task.survey.database, task.files)
+            catalog = replace(catalog, root=replace(root, format=self._place.settings.format))
+            task.catalog = save_catalog(self._place.disk, self._place.directory, catalog)

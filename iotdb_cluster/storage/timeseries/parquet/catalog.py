@@ -1,0 +1,277 @@
+"""The catalog is the durable list of a store's content (docs/internals/storage.md, "The manifest").
+
+Its root is the file `manifest`, which is replaced atomically. The root has the latest page of each database, and names
+a file for each earlier page, with its size and checksum. Such a file never changes. So a job writes the root, and only
+the pages that it has changed. Before `Feature.STORED_PARTITIONS`, the root is a plain `Manifest` with all files.
+"""
+
+import base64
+import json
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+from iotdb_cluster.errors import Corruption, MalformedInput, UnknownVersion
+from iotdb_cluster.storage.timeseries.memory.deletions import Deletion, concerns
+from iotdb_cluster.storage.timeseries.parquet.file_facts import (
+    NO_DELETED_ROWS,
+    BucketShares,
+    DeletedRows,
+    FileFacts,
+    bucket_shares,
+)
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet, Page
+from iotdb_cluster.storage.timeseries.parquet.manifest import (
+    CATALOG_VERSION,
+    MANIFEST_FILE,
+    MANIFEST_VERSION,
+    DataFile,
+    Manifest,
+    decoding_json,
+    file_from_json,
+    file_json,
+    framed,
+    manifest_from_json,
+    save_manifest,
+    unframed,
+    whole_number,
+)
+from iotdb_cluster.storage.timeseries.parquet.partitions import Partition, PartitionState
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.damage import read_stored
+from iotdb_cluster.types.disk import Disk
+from iotdb_cluster.types.formats import Feature, release_too_old, supports
+
+PAGE_PREFIX = "files-"
+
+
+class PageFile(NamedTuple):
+    """The file of a page, as the root names it."""
+
+    name: str
+    size: int
+    crc32: int
+
+
+@dataclass(frozen=True, slots=True)
+class Catalog:
+    """The state of a store up to the log entry `root.covered`.
+
+    The databases of `root` have no files: `file_sets` has a set for each of them. `page_files` are the pages that
+    are durable in files of their own.
+    """
+
+    root: Manifest
+    file_sets: Mapping[str, FileSet]
+    page_files: Mapping[Page, PageFile] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, manifest: Manifest, settings: StoreSettings) -> "Catalog":
+        """Find the partitions for a plain manifest."""
+        file_sets = {database.path: FileSet.of(database.files, settings) for database in manifest.databases}
+        databases = tuple(replace(database, files=()) for database in manifest.databases)
+        return cls(replace(manifest, databases=databases), file_sets)
+
+    @property
+    def files(self) -> Iterator[DataFile]:
+        return (file for files in self.file_sets.values() for file in files)
+
+    @property
+    def other_paths(self) -> set[str]:
+        """The schema file and the files of pages."""
+        return {*self.root.paths, *(file.name for file in self.page_files.values())}
+
+    def plain(self) -> Manifest:
+        """The same state as one list. It takes time for each file, so no turn calls it."""
+        databases = [replace(each, files=tuple(self.file_sets[each.path].between())) for each in self.root.databases]
+        return replace(self.root, databases=tuple(databases))
+
+    def with_files(self, database: str, files: FileSet) -> "Catalog":
+        return replace(self, file_sets={**self.file_sets, database: files})
+
+    def needed_deletions(self) -> tuple[Deletion, ...]:
+        """The deletions that still affect one of the files."""
+        return tuple(
+            deletion
+            for deletion in self.root.deletions
+            if any(
+                files.may_hide_points(deletion) and concerns(deletion, path) for path, files in self.file_sets.items()
+            )
+        )
+
+
+def save_catalog(disk: Disk, directory: str, catalog: Catalog) -> Catalog:
+    """Make a catalog durable, without the deletions that it no longer needs. Return it as it was saved.
+
+    The pages come first, under new names. So a crash leaves the old catalog whole.
+    """
+    root = replace(catalog.root, deletions=catalog.needed_deletions())
+    if not supports(root.format, Feature.STORED_PARTITIONS):
+        saved = Catalog(root, catalog.file_sets)
+        save_manifest(disk, directory, saved.plain())
+        return saved
+    next_file = root.next_file
+    page_files: dict[Page, PageFile] = {}
+    for path in sorted(catalog.file_sets):
+        for page in catalog.file_sets[path].pages[:-1]:
+            if page in catalog.page_files:
+                page_files[page] = catalog.page_files[page]
+            else:
+                page_files[page] = _write_page(disk, directory, f"{PAGE_PREFIX}{next_file:010d}", page)
+                next_file += 1
+    saved = Catalog(replace(root, next_file=next_file), catalog.file_sets, page_files)
+    disk.write_durably(f"{directory}/{MANIFEST_FILE}", framed(CATALOG_VERSION, "".join(_root_text(saved))))
+    return saved
+
+
+def _write_page(disk: Disk, directory: str, name: str, page: Page) -> PageFile:
+    data = json.dumps(_page_json(page), separators=(",", ":")).encode("ascii")
+    disk.write_durably(f"{directory}/{name}", data)
+    return PageFile(name, len(data), zlib.crc32(data))
+
+
+def _root_text(catalog: Catalog) -> Iterator[str]:
+    """JSON in pieces, one for each database, so that no piece blocks other threads for long."""
+    yield f'{{"format": {catalog.root.format}, "root": '
+    yield from catalog.root.json_pieces()
+    yield ', "pages": ['
+    for number, database in enumerate(catalog.root.databases):
+        pages = catalog.file_sets[database.path].pages
+        listed = [*(catalog.page_files[page] for page in pages[:-1]), *map(_page_json, pages[-1:])]
+        yield (",\n" if number else "\n") + json.dumps(listed, separators=(",", ":"))
+    yield "]}\n"
+
+
+def _page_json(page: Page) -> dict[str, Any]:
+    """Files name their shares of buckets by a position, because most have the same."""
+    places: dict[BucketShares, int] = {}
+
+    def facts_json(facts: FileFacts | None) -> list[Any] | None:
+        if facts is None:
+            return None
+        place = places.setdefault(facts.shares, len(places))
+        deleted: tuple[float, ...] | None = () if facts.deleted == NO_DELETED_ROWS else facts.deleted
+        return [facts.cells, facts.kind, place, int(facts.has_statistics), deleted]
+
+    partitions = [
+        [each.first, each.last, each.state, [[*file_json(file), facts_json(file.facts)] for file in each.files]]
+        for each in page.partitions
+    ]
+    shares = [[base64.b64encode(part).decode("ascii") for part in (each.buckets, each.weights)] for each in places]
+    return {"partitions": partitions, "shares": shares}
+
+
+def load_root(disk: Disk, directory: str) -> Manifest | None:
+    """The manifest of a group's directory, or None. It may lack the files. Raise `Corruption` or `ReleaseTooOld`."""
+    found = _read_root(disk, directory)
+    return None if found is None else found[0]
+
+
+def load_manifest(disk: Disk, directory: str) -> Manifest | None:
+    """The manifest of a group's directory with all files, or None. Raise `Corruption` or `ReleaseTooOld`."""
+    stored = load_stored(disk, directory, StoreSettings())
+    return stored.plain() if isinstance(stored, Catalog) else stored
+
+
+def load_stored(disk: Disk, directory: str, settings: StoreSettings) -> Catalog | Manifest | None:
+    """The list of a group's directory in the form in which it was saved. Raise `Corruption` or `ReleaseTooOld`."""
+    found = _read_root(disk, directory)
+    if found is None:
+        return None
+    root, listed = found
+    if listed is None:
+        return root
+    file_sets: dict[str, FileSet] = {}
+    page_files: dict[Page, PageFile] = {}
+    try:
+        with decoding_json():
+            for database, entries in zip(root.databases, listed, strict=True):
+                files = list(map(_page_file, entries[:-1]))
+                pages = [_page(database.path, json.loads(read_page(disk, directory, file))) for file in files]
+                page_files.update(zip(pages, files, strict=True))
+                pages += [_page(database.path, entry) for entry in entries[-1:]]
+                file_sets[database.path] = FileSet(settings, pages)
+                _check_order(file_sets[database.path].partitions())
+    except MalformedInput as error:
+        raise Corruption(f"{directory}/{MANIFEST_FILE}", 0, error.message) from error
+    return Catalog(root, file_sets, page_files)
+
+
+def read_page(disk: Disk, directory: str, file: PageFile, *, uncached: bool = False) -> bytes:
+    """Raise `Corruption` if the file of a page is missing or damaged."""
+    path = f"{directory}/{file.name}"
+    data = read_stored(disk, path, uncached=uncached)
+    if (len(data), zlib.crc32(data)) != (file.size, file.crc32):
+        raise Corruption(path, 0, "the checksum or length is wrong")
+    return data
+
+
+def verify_root(disk: Disk, directory: str) -> None:
+    """Raise `Corruption` if a manifest that this process has loaded or saved is damaged now."""
+    path = f"{directory}/{MANIFEST_FILE}"
+    try:
+        _decode_root(read_stored(disk, path, uncached=True))
+    except MalformedInput as error:
+        raise Corruption(path, 0, error.message) from error
+
+
+def _read_root(disk: Disk, directory: str) -> tuple[Manifest, Any] | None:
+    path = f"{directory}/{MANIFEST_FILE}"
+    if not disk.exists(path):
+        return None
+    try:
+        return _decode_root(read_stored(disk, path))
+    except UnknownVersion as error:
+        raise release_too_old(f"{path} is {error.message}") from error
+    except MalformedInput as error:
+        raise Corruption(path, 0, error.message) from error
+
+
+def _decode_root(data: bytes) -> tuple[Manifest, Any]:
+    """The manifest, and the pages of its databases as JSON. A plain manifest has None instead."""
+    version, body = unframed(data)
+    with decoding_json(len(data) - len(body)):
+        found = json.loads(body)
+        if version != CATALOG_VERSION:
+            return manifest_from_json(found, version), None
+        return manifest_from_json(found["root"], MANIFEST_VERSION), list(found["pages"])
+
+
+def _page_file(entry: list[Any]) -> PageFile:
+    name, size, crc32 = entry
+    if not isinstance(name, str) or "/" in name or not name.startswith(PAGE_PREFIX):
+        raise ValueError(f"{name!r} is not the name of a page")
+    return PageFile(name, whole_number(size), whole_number(crc32))
+
+
+def _page(database: str, found: dict[str, Any]) -> Page:
+    shares = [bucket_shares(*map(base64.b64decode, each)) for each in found["shares"]]
+    partitions: list[Partition] = []
+    for first, last, state, entries in found["partitions"]:
+        files = tuple([file_from_json(database, entry[:-1], _facts(entry[-1], shares)) for entry in entries])
+        if not files or not all(first <= file.min_time <= last for file in files):
+            raise ValueError(f"a partition of {database} that does not suit its files")
+        partitions.append(Partition(whole_number(first), whole_number(last), files, PartitionState(state)))
+    return Page(partitions)
+
+
+def _facts(entry: list[Any] | None, shares: list[BucketShares]) -> FileFacts | None:
+    if entry is None:
+        return None
+    cells, kind, place, has_statistics, counts = entry
+    deleted = None if counts is None else _deleted_rows(counts)
+    return FileFacts(whole_number(cells), whole_number(kind), shares[place], bool(has_statistics), deleted)
+
+
+def _deleted_rows(counts: list[Any]) -> DeletedRows:
+    if not counts:
+        return NO_DELETED_ROWS
+    rows, expired, final, greatest, deletions = counts
+    return DeletedRows(float(rows), float(expired), float(final), float(greatest), whole_number(deletions))
+
+
+def _check_order(partitions: Iterable[Partition]) -> None:
+    if any(earlier.last >= later.first for earlier, later in pairwise(partitions)):
+        raise ValueError("partitions that are not in ascending order")

@@ -1,0 +1,83 @@
+"""What compaction and moves must know of a data file. The catalog stores it, so that they need no old file's index."""
+
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import NamedTuple
+from zlib import crc32
+
+import numpy as np
+
+from iotdb_cluster.storage.timeseries.parquet.format import FileIndex
+from iotdb_cluster.types.buckets import BUCKETS, Buckets
+
+_SPARSE_POINT_BYTES = 4
+"""About the size of a point in a sparse file."""
+
+_GREATEST_WEIGHT = 32
+"""Weights are coarse, so that the files of a steady plant have equal ones, and share them."""
+
+
+class DeletedRows(NamedTuple):
+    """Estimates for the deletions that a file has not applied. Several deletions may count the same rows."""
+
+    rows: float = 0
+    expired: float = 0
+    """The rows that a deletion of the oldest points of all devices removes, as a time to live does."""
+    final: float = 0
+    """The rows of all deletions but those that remove the oldest points. The next such deletion will remove more."""
+    greatest: float = 0
+    """The rows of the largest deletion."""
+    deletions: int = 0
+
+
+NO_DELETED_ROWS = DeletedRows()
+
+
+@dataclass(frozen=True, slots=True)
+class BucketShares:
+    """How the rows of a file are divided among the buckets: the buckets that have rows, each with a weight above 0."""
+
+    buckets: bytes
+    weights: bytes
+
+    def lie_in(self, buckets: Buckets | None) -> bool:
+        return buckets is None or buckets.issuperset(self.buckets)
+
+
+@lru_cache(256)
+def bucket_shares(buckets: bytes, weights: bytes) -> BucketShares:
+    """The same object for equal shares. Raise `ValueError` for impossible ones."""
+    if not buckets or len(buckets) != len(weights) or max(buckets) >= BUCKETS or 0 in weights:
+        raise ValueError("impossible shares of buckets")
+    return BucketShares(buckets, weights)
+
+
+@dataclass(frozen=True, slots=True)
+class FileFacts:
+    """Facts decide which files are written or moved, never what a reader gets."""
+
+    cells: int
+    """The work of writing the file again. Values that repeat take as much work as others, but hardly any bytes."""
+    kind: int
+    """The least hash of its measurements. Files of similar devices mostly have the same, and other files rarely."""
+    shares: BucketShares
+    has_statistics: bool
+    """False for a file from before format 4."""
+    deleted: DeletedRows | None = NO_DELETED_ROWS
+    """None while a deletion may affect the file, and no job has counted its rows."""
+
+
+def facts_of(index: FileIndex, size: int) -> FileFacts:
+    """The facts of a file of so many bytes, which no deletion affects."""
+    rows = index.bucket_rows[:]
+    buckets = np.flatnonzero(rows)
+    weights = np.ceil(rows[buckets] * (_GREATEST_WEIGHT / rows.max())).clip(1, _GREATEST_WEIGHT)
+    # A sparse file has no empty cells, and its index does not count its points.
+    cells = size // _SPARSE_POINT_BYTES if index.is_sparse else sum(index.row_groups) * len(index.types)
+    hashes = [crc32(name.encode(errors="surrogatepass"), data_type) for name, (_, data_type) in index.columns.items()]
+    return FileFacts(
+        cells=cells,
+        kind=min(hashes, default=0),
+        shares=bucket_shares(buckets.astype(np.uint8).tobytes(), weights.astype(np.uint8).tobytes()),
+        has_statistics=index.statistics_rows is not None,
+    )

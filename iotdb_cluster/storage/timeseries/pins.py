@@ -1,0 +1,72 @@
+"""Keeps files on the disk while a reader may still open them."""
+
+from collections import Counter
+from collections.abc import Iterable
+
+from iotdb_cluster.storage.timeseries.parquet.file_set import FileSet
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+
+Pin = FileSet | str
+"""All files of a set, or the schema file of that name."""
+
+Retired = DataFile | str
+"""A file that the catalog no longer names: a data file, or another one by its name."""
+
+
+class Pins:
+    """Counts the readers of each state, so that a reader costs the same however many files there are.
+
+    A retired file waits for one pin that holds it. When that pin ends, the file looks for the next one. No new pin
+    can hold it, because readers pin only the present state. The lock of the store's state guards all methods.
+    """
+
+    def __init__(self) -> None:
+        self._counts: Counter[Pin] = Counter()
+        self._waiting: dict[Pin, list[Retired]] = {}
+        self._free: list[str] = []
+
+    def add(self, pins: Iterable[Pin]) -> None:
+        for pin in pins:
+            self._counts[pin] += 1
+
+    def release(self, pins: Iterable[Pin]) -> None:
+        for pin in pins:
+            self._counts[pin] -= 1
+            if self._counts[pin] <= 0:
+                del self._counts[pin]
+                self.retire(self._waiting.pop(pin, ()))
+
+    def retire(self, files: Iterable[Retired]) -> None:
+        """Let `take_free` return these files, as soon as no reader holds them."""
+        for file in files:
+            holder = self.holder_of(file)
+            if holder is None:
+                self._free.append(_path_of(file))
+            else:
+                self._waiting.setdefault(holder, []).append(file)
+
+    def holder_of(self, file: Retired) -> Pin | None:
+        if isinstance(file, str):
+            return file if file in self._counts else None
+        return next((pin for pin in self._counts if isinstance(pin, FileSet) and file in pin), None)
+
+    @property
+    def file_sets(self) -> list[FileSet]:
+        return [pin for pin in self._counts if isinstance(pin, FileSet)]
+
+    def take_free(self) -> list[str]:
+        """Forget and return the paths of the retired files that no reader holds."""
+        free, self._free = self._free, []
+        return sorted(free)
+
+    @property
+    def waiting_paths(self) -> set[str]:
+        return {_path_of(file) for files in self._waiting.values() for file in files}
+
+    @property
+    def waiting_bytes(self) -> int:
+        return sum([file.size for files in self._waiting.values() for file in files if isinstance(file, DataFile)])
+
+
+def _path_of(file: Retired) -> str:
+    return file if isinstance(file, str) else file.directory_path

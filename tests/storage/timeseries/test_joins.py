@@ -1,0 +1,137 @@
+"""Old partitions with many small files are joined, and merged kind by kind."""
+
+from dataclasses import replace
+
+import pytest
+
+from iotdb_cluster.storage.timeseries.parquet.partitions import PartitionState
+from iotdb_cluster.storage.timeseries.settings import StoreSettings
+from iotdb_cluster.types.formats import FORMAT_8, NEWEST_FORMAT
+from iotdb_cluster.types.schema import DataType
+from tests.storage.timeseries.aged import settle, times_of, write_rows
+from tests.storage.timeseries.conftest import Bench
+from tests.storage.timeseries.timeseries_disk import MemoryDisk
+from tests.storage.timeseries.timeseries_model import create, read_all, tablet
+
+PLCS = [f"plc{number}" for number in range(4)]
+END = 36
+SETTINGS = StoreSettings(
+    partition_cells=16, compacted_max_cells=20, partitions_per_day=86_400_000, kind_cells=1, page_files=8
+)
+"""Four devices fill a partition in 4 ms. One of them alone would need 16 ms."""
+
+
+def plant(cluster_format=NEWEST_FORMAT):
+    """Each device has a measurement of its own, and so a file of its own in each partition."""
+    bench = Bench(MemoryDisk(), replace(SETTINGS, format=cluster_format))
+    for plc in PLCS:
+        bench.device(f"root.sg.{plc}", **{f"{plc}_v": DataType.INT64})
+    for times in (range(first, first + 4) for first in range(0, END, 4)):
+        for plc in PLCS:
+            write_rows(bench, plc, times, f"{plc}_v")
+        bench.flush()
+    assert END == len(bench.data_paths)
+    return bench
+
+
+def spans_of(bench):
+    return sorted((file.min_time, file.max_time) for file in bench.store._catalog.files)
+
+
+def states_of(bench):
+    return [partition.state for partition in bench.store._state.databases["root.sg"].files.partitions()]
+
+
+def assert_whole(bench):
+    assert [list(range(END))] * 4 == [times_of(bench, f"{plc}.{plc}_v") for plc in PLCS]
+
+
+JOINED = [(0, 15)] * 4 + [(16, 31)] * 4 + [(32, 35)] * 4
+
+
+def test_each_kind_gets_files_as_large_as_a_partition_of_one_kind():
+    bench = plant()
+    assert [] == settle(bench, may_fold=False)
+    jobs = settle(bench)
+    assert JOINED == spans_of(bench)
+    assert [4] * 8 == [len(job._task.choice.files) for job in jobs if hasattr(job._task, "choice")]
+    assert_whole(bench)
+
+
+def test_no_partition_is_joined_before_the_cluster_has_format_9():
+    bench = plant(FORMAT_8)
+    settle(bench)
+    assert END == len(bench.data_paths)
+    bench.store.use_format(NEWEST_FORMAT)
+    settle(bench)
+    assert JOINED == spans_of(bench)
+
+
+def test_a_join_goes_on_after_a_restart():
+    bench = plant()
+    while len(bench.data_paths) == END:
+        job = bench.store.begin_compaction(may_fold=True)
+        job.run()
+        job.finish()
+    bench.reopen()
+    assert PartitionState.JOINED in states_of(bench)
+    settle(bench)
+    assert JOINED == spans_of(bench)
+    assert_whole(bench)
+
+
+def test_a_join_waits_for_room():
+    bench = plant()
+    settle(bench, most_bytes=100)
+    assert END == len(bench.data_paths)
+    settle(bench)
+    assert JOINED == spans_of(bench)
+
+
+def test_a_late_point_rewrites_only_its_own_kind():
+    bench = plant()
+    settle(bench)
+    before = set(bench.data_paths)
+    bench.write(tablet("root.sg.plc0", {"plc0_v": (DataType.INT64, [-1])}, [20]))
+    bench.flush()
+    bench.store.begin_sweep()
+    settle(bench)
+    assert dict(read_all(bench.store, "root.sg.plc0.plc0_v"))[20] == -1
+    assert 1 == len(before - set(bench.data_paths))
+
+
+def test_files_of_different_kinds_are_merged_together_if_they_share_a_device():
+    """Otherwise the older file of `plc0` would get a version above the file that replaces one of its points."""
+    bench = Bench(MemoryDisk(), replace(SETTINGS, partition_cells=24, compacted_max_cells=32))
+    bench.device("root.sg.plc0", v=DataType.INT64)
+    bench.write(*[create(f"root.sg.plc0.m{number}", DataType.INT64) for number in range(2)])
+    others = {f"m{number}": (DataType.INT64, [0]) for number in range(2)}
+    for columns, times in (({"v": [1]}, [0]), ({"v": [2]}, [0]), ({"v": [3]}, [1])):
+        more = others if columns["v"] == [2] else {}
+        bench.write(tablet("root.sg.plc0", {"v": (DataType.INT64, columns["v"]), **more}, times))
+        bench.flush()
+    database = bench.store._state.databases["root.sg"]
+    (partition,) = database.files.partitions()
+    assert 2 == len({file.facts.kind for file in partition.files})
+    database.files = database.files.with_joined(partition.span, [partition])
+    settle(bench)
+    assert [(0, 2), (1, 3)] == read_all(bench.store, "root.sg.plc0.v")
+    assert 1 == len(bench.data_paths)
+
+
+@pytest.mark.parametrize("way", ["a restart", "a snapshot"])
+def test_joined_files_are_not_divided_again(way):
+    bench = plant()
+    settle(bench)
+    if way == "a restart":
+        bench.reopen()
+    else:
+        source, bench = bench, Bench(MemoryDisk(), SETTINGS)
+        with source.store_snapshot() as snapshot:
+            staged = {file.directory_path: f"staged/{file.file.name}" for file in snapshot.files}
+            for file in snapshot.files:
+                bench.disk.write_durably(staged[file.directory_path], source.disk.read(file.path))
+            bench.store.install(snapshot, staged)
+    settle(bench)
+    assert (JOINED, 3) == (spans_of(bench), len(states_of(bench)))
+    assert_whole(bench)
