@@ -1,5 +1,6 @@
 """The disk of a running node: one directory, used by one process."""
 
+import ctypes
 import errno
 import fcntl
 import mmap
@@ -22,6 +23,8 @@ from iotdb_cluster.types.disk import Bytes
 LOCK_FILE = "lock"
 PRIVATE_DIRECTORY = "raft"
 """Only the owner may read the log, because it holds password hashes. Everybody may read the data files."""
+MANY_FILES = 1_000
+"""With more files in a directory, opening syncs their file system once. Years of data would need a sync for each."""
 _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
 _GROWING_FILE = os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC
 _NO_LINKS = frozenset({errno.EPERM, errno.EACCES, errno.EXDEV, errno.EMLINK, errno.EOPNOTSUPP, errno.ENOSYS})
@@ -53,6 +56,16 @@ def _sync_path(path: Path | str, flags: int) -> None:
     descriptor = os.open(path, flags | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _sync_file_system(directory: str) -> bool:
+    """Sync the whole file system of a directory. False if that has failed, or if the system has no such call."""
+    sync = getattr(ctypes.CDLL(None), "syncfs", None)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        return sync is not None and sync(descriptor) == 0
     finally:
         os.close(descriptor)
 
@@ -379,12 +392,14 @@ class RealDisk:
             subdirectories[:] = own(subdirectories)
             found.append((directory, own(files)))
         for directory, files in reversed(found):
+            is_synced = len(files) > MANY_FILES and _sync_file_system(directory)
             for path in (os.path.join(directory, name) for name in files):
                 status = os.lstat(path)
                 # Opening a pipe or socket could block for ever.
                 if stat.S_ISREG(status.st_mode):
-                    _sync_path(path, os.O_RDONLY)
                     self._opened_bytes += status.st_size
+                    if not is_synced:
+                        _sync_path(path, os.O_RDONLY)
             self._sync_directory(Path(directory))
 
     @staticmethod

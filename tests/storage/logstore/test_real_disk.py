@@ -151,6 +151,22 @@ def test_opening_a_directory_syncs_what_an_earlier_process_left(
     assert wanted == [path for path in synced if not path.endswith("lock")]
 
 
+@pytest.mark.parametrize("can_sync_all", [True, False])
+def test_opening_syncs_a_directory_of_many_files_in_one_step(tmp_path, monkeypatch, can_sync_all):
+    (tmp_path / "data").mkdir()
+    for number in range(3):
+        (tmp_path / "data" / f"{number}.parquet").write_bytes(b"x")
+    synced = []
+    patch_for_this_thread(
+        monkeypatch, os, "fsync", lambda number: synced.append(os.readlink(f"/proc/self/fd/{number}"))
+    )
+    monkeypatch.setattr("iotdb_cluster.storage.logstore.disk.MANY_FILES", 2)
+    if not can_sync_all:
+        monkeypatch.setattr("iotdb_cluster.storage.logstore.disk._sync_file_system", lambda directory: False)
+    RealDisk(tmp_path).close()
+    assert (0 if can_sync_all else 3) == sum(path.endswith(".parquet") for path in synced)
+
+
 @pytest.mark.parametrize(
     "path", ["", "/etc/passwd", "..", "../x", "a/../../x", "a//b", "a/", "./a", "a/./b", "a\0b", "a\\..\\b"]
 )
