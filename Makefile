@@ -5,6 +5,7 @@
 #   make test                        what a newcomer runs: all tests but the slow ones
 #   make verify                      reads only: lint (format, rules, types, layers), test and test-slow
 #   make coverage [TESTS=tests/apps/pipe] [MARKS=process]   which lines the tests never reach, in build/coverage/html
+#   make mutants FILE=iotdb_cluster/... [TESTS=tests/...]   which changes of one file no quick test notices
 #   make test-scenes                 all fixed scenes of the simulator: before a change of consensus, storage or membership
 #   make fix                         writes: format, lint fixes, conf/iotdb-cluster.yaml, docs/reference.md
 #   make test-process [LONG=1]       real node processes, a browser, the wheel; LONG=1: the long ones instead
@@ -46,7 +47,7 @@ SEEDED = --shuffle=$(FIRST) --hypothesis-seed=$(FIRST)
 .DELETE_ON_ERROR:
 .PHONY: help which-python analysts run test test-slow test-slow-cases test-slow-scenes test-seeds lint verify fix sim sim-bugs random-sql \
   test-process interop deb wheels test-package test-scenes test-long test-thrift test-power-cuts test-upgrade test-versions \
-  test-linearizability test-years test-searches test-shuffled coverage bench bench-queries bench-history bench-moves bench-peers clean
+  test-linearizability test-years test-searches test-shuffled coverage mutants bench bench-queries bench-history bench-moves bench-peers clean
 
 help:
 	@sed -n '2,/^$$/s/^# \{0,1\}//p' Makefile
@@ -91,7 +92,7 @@ $(VENV)/.has-test: pyproject.toml constraints.txt | $(BIN)/pip
 	$(call INSTALL,test)
 	@touch $@ $(VENV)/.has-demo
 
-$(VENV)/.has-interop $(VENV)/.has-analysts $(VENV)/.has-peers: $(VENV)/.has-%: $(VENV)/.has-test
+$(VENV)/.has-interop $(VENV)/.has-analysts $(VENV)/.has-peers $(VENV)/.has-mutants: $(VENV)/.has-%: $(VENV)/.has-test
 	$(call INSTALL,$*)
 	@touch $@
 
@@ -148,6 +149,10 @@ coverage: $(VENV)/.has-test
 	  $(BIN)/python -m coverage report && \
 	  $(BIN)/python -m coverage html && \
 	  exit $$status
+
+# There is no score to reach: read the survivors of code that guards data.
+mutants: $(VENV)/.has-mutants
+	$(BIN)/python -m tests.mutants "$(FILE)" $(filter-out tests,$(TESTS))
 
 lint: $(VENV)/.has-test
 	$(BIN)/ruff format --check .
