@@ -447,3 +447,23 @@ def test_a_file_without_room_or_with_damage_is_not_cut_and_the_move_waits():
     assert replica.store.damage is not None
     with pytest.raises(Busy, match="still being divided"):
         replica.store.offer_move({DATABASE: move.buckets})
+
+
+def test_a_replica_that_has_not_split_a_file_gives_back_the_room_of_even_a_few_released_rows():
+    group = Group(range(BUCKETS))
+    for device, rows in (("root.a.e", 30), ("root.a.f", 1)):
+        group.apply(create(f"{device}.s", DataType.INT32))
+        for _ in range(rows):
+            group.apply(InsertPlan(len(group.log) % 4, device, ("s",), ("1",)))
+    for number in range(9):
+        group.apply(create(f"root.a.o{number}.s", DataType.INT32))
+        group.apply(InsertPlan(0, f"root.a.o{number}", ("s",), ("1",)))
+    replica = group.replicas[0]
+    replica.flush()
+    group.release(frozenset({bucket_of("root.a.f")}))
+    replica.flush()
+    replica.compact()
+    with replica.snapshot() as snapshot:
+        stored = {bucket for file in snapshot.manifest.files for bucket in file.facts.shares.buckets}
+    assert bucket_of("root.a.e") in stored
+    assert bucket_of("root.a.f") not in stored

@@ -58,6 +58,7 @@ class _Flush:
     """About how many of the rows are deleted."""
     deletions: int = 0
     """The greatest number of deletions in one of the files."""
+    has_released_rows: bool = False
     left_bytes: float = 0
     """At most about so many bytes are left without the deleted rows."""
 
@@ -72,6 +73,7 @@ class _Flush:
         self.deleted += deleted.rows - (1 - _EXPIRED_WEIGHT) * deleted.expired
         # The file keeps all of them in the catalog, as long as one has deleted some of its rows.
         self.deletions = max(self.deletions, deleted.deletions)
+        self.has_released_rows |= deleted.released > 0
         self.left_bytes += file.size * (1 - deleted.greatest / file.rows)
 
 
@@ -127,12 +129,16 @@ class PartitionWork:
                 yield from map(self._choice, _runs(flushes, self._settings, self._index_of))
 
     def rewrites(self, most_bytes: float) -> Iterator[Choice]:
-        """Flushes with many deleted rows or many deletions, of which at most `most_bytes` would be left."""
+        """Flushes with many deleted rows or many deletions, of which at most `most_bytes` would be left.
+
+        Any rows of buckets that have moved away count, because people add a node to get that room.
+        """
         settings = self._settings
         for flush in (flush for flushes in self._families for flush in flushes if flush.left_bytes <= most_bytes):
             if (
                 flush.deleted > settings.compact_at_deleted * flush.rows
                 or flush.deletions >= settings.compact_at_deletions
+                or flush.has_released_rows
             ):
                 yield self._choice([flush])
 

@@ -268,8 +268,10 @@ def _facts(entry: list[Any] | None, shares: list[BucketShares]) -> FileFacts | N
 def _deleted_rows(counts: list[Any]) -> DeletedRows:
     if not counts:
         return NO_DELETED_ROWS
-    rows, expired, final, greatest, deletions = counts
-    return DeletedRows(float(rows), float(expired), float(final), float(greatest), whole_number(deletions))
+    rows, expired, final, greatest, deletions, released = counts
+    return DeletedRows(
+        float(rows), float(expired), float(final), float(greatest), whole_number(deletions), float(released)
+    )
 
 
 def _check_order(partitions: Iterable[Partition]) -> None:

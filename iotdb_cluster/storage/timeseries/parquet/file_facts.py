@@ -28,6 +28,8 @@ class DeletedRows(NamedTuple):
     greatest: float = 0
     """The rows of the largest deletion."""
     deletions: int = 0
+    released: float = 0
+    """The rows of buckets that have moved to another group."""
 
 
 NO_DELETED_ROWS = DeletedRows()

@@ -13,7 +13,7 @@ from iotdb_cluster.storage.timeseries.parquet.file_facts import NO_DELETED_ROWS,
 from iotdb_cluster.storage.timeseries.parquet.format import FIXED_COLUMNS, FileIndex, Fill
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.paths import WILDCARD, is_prefix
-from iotdb_cluster.types.precision import LEAST_TIME
+from iotdb_cluster.types.precision import GREATEST_TIME, LEAST_TIME
 
 
 def hiding_in(file: DataFile, deletions: Sequence[Deletion]) -> list[Deletion]:
@@ -51,8 +51,15 @@ def surveyed(file: DataFile, index: FileIndex, deletions: Sequence[Deletion] = (
         final=sum([rows for each, rows in counts if each.since != LEAST_TIME or each.until >= file.max_time]),
         greatest=max([rows for _, rows in counts]),
         deletions=len(late),
+        released=sum([rows for each, rows in counts if _is_release(each, file)]),
     )
     return replace(file, facts=replace(facts, deleted=deleted))
+
+
+def _is_release(deletion: Deletion, file: DataFile) -> bool:
+    """True if a deletion removes whole buckets, as the release of a move does."""
+    has_all_times = (deletion.since, deletion.until) == (LEAST_TIME, GREATEST_TIME)
+    return has_all_times and deletion.buckets is not None and is_prefix(deletion.path, file.database)
 
 
 def _has_all_devices(deletion: Deletion, file: DataFile) -> bool:
