@@ -621,6 +621,13 @@ class GroupStore(StoreReads):
         """
         self._moves.prepare(move, content)
 
+    def prepare_moved_file(self, move: int, file: DataFile) -> None:
+        """Like `prepare_move`, for one file of the present format."""
+        self._moves.prepare_file(move, file)
+
+    def unprepared_files(self, move: int, content: MoveContent) -> list[DataFile]:
+        return self._moves.unprepared(move, content)
+
     def install_move(self, entry_id: EntryId, move: int, content: MoveContent, spread: Collection[str] = ()) -> None:
         """Apply an install entry: add the databases of a move. Of those here, only `spread` ones get more.
 

@@ -19,6 +19,7 @@ from iotdb_cluster.storage.timeseries.jobs.move_content import (
     check_narrow,
     move_content_of,
     of_buckets,
+    staged_name,
     translated,
 )
 from iotdb_cluster.storage.timeseries.jobs.move_staging import MoveStaging, recorded_moves
@@ -91,11 +92,11 @@ def _without_leftovers(moved: Iterable[DatabaseContent], here: StoreState) -> li
     return living
 
 
-def _with_facts(move: TranslatedMove, facts: Mapping[str, FileFacts | None]) -> TranslatedMove:
+def _with_facts(move: TranslatedMove, facts: Mapping[tuple[str, bytes], FileFacts | None]) -> TranslatedMove:
     """A survey will count the rows that the deletions of the move hide."""
 
     def completed(file: DataFile) -> DataFile:
-        file = replace(file, facts=facts[file.directory_path])
+        file = replace(file, facts=facts[file.database, file.digest])
         return uncounted(file) if hiding_in(file, move.deletions) else file
 
     databases = [replace(database, files=tuple(map(completed, database.files))) for database in move.databases]
@@ -103,7 +104,7 @@ def _with_facts(move: TranslatedMove, facts: Mapping[str, FileFacts | None]) -> 
 
 
 class StoreMoves:
-    """The moves of one store. Only `staging` and `prepare` may run outside of the runtime's thread."""
+    """The moves of one store. Other threads than the runtime's may only stage and prepare files."""
 
     def __init__(self, place: StoreDirectory) -> None:
         self._place = place
@@ -111,8 +112,8 @@ class StoreMoves:
         self._directory = place.directory
         self._converted: dict[MoveContent, MoveContent] = {}
         self._conversion_lock = Lock()
-        self._facts: dict[int, Mapping[str, FileFacts | None]] = {}
-        """For each prepared move the facts of its files, by their paths in the directory."""
+        self._facts: dict[int, dict[tuple[str, bytes], FileFacts | None]] = {}
+        """For each move, the facts of the files that were verified since the start, by database and digest."""
         self._installed: dict[str, tuple[DataFile, LogIndex]] = {}
         """Files that no manifest names yet, by their paths in the directory, each with the index of its install entry.
         """
@@ -131,9 +132,21 @@ class StoreMoves:
         return recorded_moves(self._disk, self._directory)
 
     def prepare(self, move: int, content: MoveContent) -> None:
-        """Read the indexes of all files in advance, so that the install is fast. The files must be complete."""
+        """Verify the files that are not prepared yet, so that the install reads none. The files must be complete."""
         check_narrow(content)
-        self._facts[move] = self._facts_of(move, self._current(move, content))
+        for file in self.unprepared(move, self._current(move, content)):
+            self.prepare_file(move, file)
+
+    def unprepared(self, move: int, content: MoveContent) -> list[DataFile]:
+        known = self._facts.get(move, {})
+        return [file for file in content.files if (file.database, file.digest) not in known]
+
+    def prepare_file(self, move: int, file: DataFile) -> None:
+        """Raise `Corruption` if a staged file is missing or damaged."""
+        staged = replace(file, name=staged_name(move, file), facts=None)
+        verify_file(self._disk, f"{self._directory}/{staged.directory_path}", staged)
+        index = load_index(self._disk, self._directory, staged)
+        self._facts.setdefault(move, {})[file.database, file.digest] = surveyed(staged, index).facts
 
     def _current(self, move: int, content: MoveContent) -> MoveContent:
         """The content in the current format. A move of format 1 is converted once."""
@@ -153,23 +166,11 @@ class StoreMoves:
         new = tuple(database for database in living if database.path in spread or database.path not in here.databases)
         deletions = tuple(d for d in content.deletions if any(is_prefix(database.path, d.path) for database in new))
         content = self._current(move, replace(content, databases=new, deletions=deletions))
+        self.prepare(move, content)
         result = translated(content, move, here.next_deletion, here.schema.next_created)
-        files = [file for database in result.databases for file in database.files]
-        known = self._facts.pop(move, {})
-        if any(file.directory_path not in known for file in files):
-            known = self._facts_of(move, content)
-        result = _with_facts(result, known)
+        result = _with_facts(result, self._facts.get(move, {}))
         here.install(result)
         self._installed.update({file.directory_path: (file, at) for each in result.databases for file in each.files})
-
-    def _facts_of(self, move: int, content: MoveContent) -> Mapping[str, FileFacts | None]:
-        found: dict[str, FileFacts | None] = {}
-        for database in translated(content, move, 1, 1).databases:
-            for file in database.files:
-                verify_file(self._disk, f"{self._directory}/{file.directory_path}", file)
-                index = load_index(self._disk, self._directory, file)
-                found[file.directory_path] = surveyed(replace(file, facts=None), index).facts
-        return found
 
     @property
     def unnamed_databases(self) -> set[str]:

@@ -1,6 +1,7 @@
 """Databases move from one store to another that has others, over restarts, power cuts and repeated steps."""
 
 import contextlib
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -12,6 +13,7 @@ from iotdb_cluster.clock import MonotonicClock
 from iotdb_cluster.cluster.transfer.pull import PART_SUFFIX, pull_file, pulled_bytes
 from iotdb_cluster.errors import Corruption, MalformedInput, RequestError
 from iotdb_cluster.pending import drive
+from iotdb_cluster.storage.timeseries import store_moves
 from iotdb_cluster.storage.timeseries.jobs.check import set_aside
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, narrowed
 from iotdb_cluster.storage.timeseries.settings import StoreSettings
@@ -380,6 +382,45 @@ def test_a_database_may_come_back(source: Side, target: Side) -> None:
     source.flush()
     source.restart()
     source.check()
+
+
+def test_behind_the_fence_only_the_last_files_are_read(source: Side, target: Side, monkeypatch) -> None:
+    bulk = offered(source, "root.a", "root.b")
+    pull(source, target, bulk)
+    target.store.prepare_move(MOVE, bulk)
+    source.write(create("root.a.late.s", I), InsertPlan(900, "root.a.late", ("s",), ("5",)))
+    content = offered(source, "root.a", "root.b")
+    pull(source, target, content)
+    read, verify_file = [], store_moves.verify_file
+    monkeypatch.setattr(store_moves, "verify_file", lambda *args: read.append(args[2].digest) or verify_file(*args))
+    target.store.prepare_move(MOVE, content)
+    target.enter(installing(content))
+    assert len(bulk.files) > len(read) > 0
+    assert sorted({file.digest for file in content.files} - {file.digest for file in bulk.files}) == sorted(read)
+    assert content_hash(source.store, content.paths) == content_hash(target.store, content.paths)
+
+
+def test_sealed_files_outlast_a_restart_and_end_with_their_move(source: Side, target: Side) -> None:
+    content = offered(source, "root.a")
+    pull(source, target, content)
+    assert target.store.staging(MOVE).sealed() is None
+    target.store.staging(MOVE).seal(content)
+    target.restart()
+    staging = target.store.staging(MOVE)
+    assert content == content.without_files().with_files_of(staging.sealed())
+    target.disk.files[staging.sealed_path][20] ^= 1
+    assert staging.sealed() is None
+    target.enter(lambda store, entry_id: store.end_move(entry_id, MOVE))
+    target.flush()
+    assert [] == target.disk.list_directory("data/2/moves")
+
+
+def test_files_of_other_databases_do_not_stand_in_for_those_of_an_install(source: Side) -> None:
+    one, both = offered(source, "root.a"), offered(source, "root.a", "root.b")
+    assert both.without_files().with_files_of(one) is None
+    assert one == one.without_files().with_files_of(both)
+    later = replace(one, databases=tuple(replace(each, generation=each.generation + 1) for each in one.databases))
+    assert one.without_files().with_files_of(later) is None
 
 
 def test_what_is_not_what_the_source_held_is_refused(source: Side, target: Side) -> None:

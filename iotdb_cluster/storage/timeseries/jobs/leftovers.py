@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from threading import Lock
 
 from iotdb_cluster.storage.timeseries.jobs.move_content import move_of
-from iotdb_cluster.storage.timeseries.jobs.move_staging import MOVES_DIRECTORY, recorded_moves
+from iotdb_cluster.storage.timeseries.jobs.move_staging import MOVES_DIRECTORY, SEALED_SUFFIX, recorded_moves
 from iotdb_cluster.storage.timeseries.parquet.manifest import MANIFEST_FILE, Manifest
 from iotdb_cluster.types.disk import Disk
 from iotdb_cluster.types.paths import nodes_of
@@ -36,7 +36,8 @@ def remove_leftovers(disk: Disk, directory: str, manifest: Manifest, more: Itera
         for file in sorted(set(inside) - set(kept)):
             disk.remove(f"{directory}/{name}/{file}")
     for name in disk.list_directory(f"{directory}/{MOVES_DIRECTORY}"):
-        if not name.isdigit() or int(name) not in moves:
+        number = name.removesuffix(SEALED_SUFFIX)
+        if not number.isdigit() or int(number) not in moves:
             disk.remove(f"{directory}/{MOVES_DIRECTORY}/{name}")
 
 

@@ -47,6 +47,19 @@ class MoveContent:
     def size_bytes(self) -> int:
         return sum(file.size for file in self.files)
 
+    def without_files(self) -> "MoveContent":
+        """What all replicas of the source agree on. Each has other files, with other deletions left to apply."""
+        return replace(self, databases=tuple(replace(each, files=()) for each in self.databases), deletions=())
+
+    def with_files_of(self, own: "MoveContent") -> "MoveContent | None":
+        """This content with the files and deletions of another replica's. None if that lacks one of the databases."""
+        files = {(each.path, each.generation): each.files for each in own.databases}
+        if any((each.path, each.generation) not in files for each in self.databases):
+            return None
+        databases = tuple(replace(each, files=files[each.path, each.generation]) for each in self.databases)
+        deletions = tuple(each for each in own.deletions if any(is_prefix(path, each.path) for path in self.paths))
+        return replace(self, databases=databases, deletions=deletions)
+
     def encode(self) -> bytes:
         """Encode the content for an install entry. Equal contents give equal bytes."""
         return Manifest(self.covered, b"", self.databases, self.deletions, version=self.version).encode()

@@ -2,16 +2,20 @@
 
 A file is stored in the directory of its database. Its name contains the number of the move and its digest. A start
 removes the files unless the record of the move, `moves/{number}`, exists.
+
+`moves/{number}.sealed` names a complete set of files from behind the fence. An install that names no files takes these.
 """
 
 from dataclasses import dataclass, field
 from threading import Lock
 
+from iotdb_cluster.errors import MalformedInput
 from iotdb_cluster.storage.timeseries.jobs.move_content import MoveContent, check_narrow, move_prefix, staged_name
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 from iotdb_cluster.types.disk import Disk
 
 MOVES_DIRECTORY = "moves"
+SEALED_SUFFIX = ".sealed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,19 +32,41 @@ class MoveStaging:
     def _record(self) -> str:
         return f"{self.directory}/{MOVES_DIRECTORY}/{self.move}"
 
+    @property
+    def sealed_path(self) -> str:
+        return self._record + SEALED_SUFFIX
+
     def begin(self, content: MoveContent) -> None:
         """Record durably which files the move needs. Call it again if the source offers newer files."""
         check_narrow(content)
         record = content.encode()
         with self.directories_lock:
-            self.disk.write_durably(self._record, record)
+            if record != self._read(self._record):
+                self.disk.write_durably(self._record, record)
+
+    def seal(self, content: MoveContent) -> None:
+        """Record durably that an install may take these files. They must be complete, and from behind the fence.
+
+        Any such set is as good as any other, so a later one may replace it at any time.
+        """
+        self.disk.write_durably(self.sealed_path, content.encode())
+
+    def sealed(self) -> MoveContent | None:
+        """The content of the last `seal`. None if there is none, or if its record is damaged."""
+        data = self._read(self.sealed_path)
+        try:
+            return None if data is None else MoveContent.decode(data)
+        except MalformedInput:
+            return None
 
     def content(self) -> MoveContent | None:
         """The content recorded last by `begin`, also in an earlier start. None if there is none, or after `remove`."""
-        if not self.disk.exists(self._record):
-            return None
+        data = self._read(self._record)
+        return None if data is None else MoveContent.decode(data)
+
+    def _read(self, path: str) -> bytes | None:
         try:
-            return MoveContent.decode(self.disk.read(self._record))
+            return self.disk.read(path)
         except FileNotFoundError:
             # `remove` runs in the background after a flush that covers the end of the move.
             return None
@@ -50,7 +76,9 @@ class MoveStaging:
         return f"{self.directory}/{file.database}/{staged_name(self.move, file)}"
 
     def missing(self, content: MoveContent) -> tuple[DataFile, ...]:
-        return tuple(file for file in content.files if not self.disk.exists(self.path_of(file)))
+        """One listing for each database finds them, because writers may be waiting."""
+        names = {path: set(self.disk.list_directory(f"{self.directory}/{path}")) for path in content.paths}
+        return tuple(file for file in content.files if staged_name(self.move, file) not in names[file.database])
 
     def is_complete(self, content: MoveContent) -> bool:
         """True if all files are durable here. Only then may this member save the install entry in its log."""
@@ -64,6 +92,7 @@ class MoveStaging:
                 for name in self.disk.list_directory(f"{self.directory}/{database}"):
                     if name.startswith(prefix) and f"{database}/{name}" not in kept:
                         self.disk.remove(f"{self.directory}/{database}/{name}")
+        self.disk.remove(self.sealed_path)
         self.disk.remove(self._record)
 
 
