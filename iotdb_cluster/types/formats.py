@@ -133,6 +133,7 @@ class Feature(Enum):
     TAG_KEY_CHANGES = FORMAT_9, "entries that claim or free the tag keys of many paths"
 
     STORED_PARTITIONS = FORMAT_9, "manifests with partitions, pages and the facts of files"
+    OWN_INSTALLS = FORMAT_9, "installs of moves that leave the files to each member"
 
     PROGRESS_NOTES = FORMAT_9, "notes that a request advances"
     LINK_PROBES = FORMAT_9, "probes that fill a packet, and that tell whether a node copies files"
