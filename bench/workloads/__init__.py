@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from bench.run import Run
 from bench.workloads import (
+    age,
     cardinality,
     churn,
     commands,
@@ -77,6 +78,10 @@ WORKLOADS = {
     "wide": Workload(wide.wide),
     "kinds": Workload(files.kinds),
     "history": Workload(history.history, beside=("release", "duckdb")),
+    "age": Workload(age.age),
+    "joined": Workload(age.joined),
+    "loaded": Workload(age.loaded, beside=()),
+    "steady": Workload(age.steady, (3,), release_nodes=3),
     "late": Workload(wear.late),
     "wear": Workload(wear.wear),
     "weighted": Workload(weighted.weighted, beside=("duckdb",)),

@@ -202,6 +202,7 @@ def test_a_run_without_a_figure_of_the_summary_is_not_recorded(summarized_page):
         "commands",
         "overload",
         "history --beside duckdb",
+        "age --only C",
         "weighted --beside duckdb",
         "records --nodes 1 --only kinds",
         "senders --nodes 1 --only changed",

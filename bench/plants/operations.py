@@ -1,0 +1,84 @@
+"""What people do with a plant's cluster every day. Each answer is checked against the plant's values."""
+
+import statistics
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from bench.plants.history import SILENT_SERIES, SILENT_VALUE
+from bench.plants.plant import DATABASE, DAY_MS, END_MS, HOUR_MS, LINE, Plant
+from bench.systems.cluster import Cluster
+
+_DEVICE = 7
+_FIELD = 3
+_CHART_FIELDS = 5
+_QUIET_S = 0.25
+_QUIET_MS = 10
+"""Work has ended once a node uses at most so much more CPU time than when idle, in that many seconds."""
+_FLUSHES = 7
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    sql: str
+    answer: ArrayLike
+
+    def cpu_ms(self, cluster: Cluster) -> float | None:
+        return cluster.query_ms(self.sql, self.answer)
+
+
+def last_hour(plant: Plant, end_ms: int = END_MS) -> Query:
+    """The rows of five series."""
+    names = ", ".join(plant.field_names(_DEVICE)[:_CHART_FIELDS])
+    sql = f"SELECT {names} FROM {_device_path(plant)} WHERE time >= {end_ms - HOUR_MS}"
+    return Query(sql, plant.values_between(_DEVICE, end_ms - HOUR_MS, end_ms)[:_CHART_FIELDS].T)
+
+
+def last_value(plant: Plant, end_ms: int = END_MS) -> Query:
+    sql = f"SELECT LAST {plant.field_names(_DEVICE)[_FIELD]} FROM {_device_path(plant)}"
+    return Query(sql, plant.values_between(_DEVICE, end_ms - plant.step_ms, end_ms)[_FIELD])
+
+
+def last_value_of_silent_series() -> Query:
+    device, _, name = SILENT_SERIES.rpartition(".")
+    return Query(f"SELECT LAST {name} FROM {device}", [SILENT_VALUE])
+
+
+def daily_means(plant: Plant, days: int) -> Query:
+    windows = f"GROUP BY ([{END_MS - days * DAY_MS}, {END_MS}), 1d)"
+    sql = f"SELECT avg({plant.field_names(_DEVICE)[_FIELD]}) FROM {_device_path(plant)} {windows}"
+    return Query(sql, np.full(days, plant.values(_DEVICE)[_FIELD].mean()))
+
+
+def count_of_all(plant: Plant, days: int) -> Query:
+    """The silent series is last by its name."""
+    counts = np.full(plant.devices * plant.fields, days * DAY_MS // plant.step_ms)
+    return Query(f"SELECT count(*) FROM {DATABASE}.**", np.append(counts, 1))
+
+
+def _device_path(plant: Plant) -> str:
+    return f"{LINE}.{plant.device_name(_DEVICE)}"
+
+
+def flush_ms(cluster: Cluster, plant: Plant) -> float:
+    """The median CPU time for flushing one row, with all the work that follows. The rows come after the history."""
+    device, name = f"{LINE}.{plant.device_name(0)}", plant.field_names(0)[0]
+    idle_ms = cluster.cpu_ms(partial(time.sleep, 8 * _QUIET_S)) / 8
+    costs = []
+    for row in range(_FLUSHES):
+        cluster.session.execute(f"INSERT INTO {device}(time, {name}) VALUES ({END_MS + row}, {row})")
+        costs.append(_cost_until_quiet(cluster, partial(cluster.session.execute, "FLUSH"), idle_ms))
+    cluster.query_ms(f"SELECT {name} FROM {device} WHERE time >= {END_MS}", range(_FLUSHES))
+    return statistics.median(costs)
+
+
+def _cost_until_quiet(cluster: Cluster, work: Callable[[], object], idle_ms: float) -> float:
+    """`idle_ms` is what the nodes use anyway in `_QUIET_S`. It does not count."""
+    cost_ms = cluster.cpu_ms(work)
+    while (more_ms := cluster.cpu_ms(partial(time.sleep, _QUIET_S)) - idle_ms) > _QUIET_MS:
+        cost_ms += more_ms
+    return cost_ms + max(0, more_ms)

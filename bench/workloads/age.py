@@ -1,0 +1,214 @@
+"""What the age of a store costs. `bench/plants` has the plants, and builds their history."""
+
+import resource
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from itertools import cycle
+
+import numpy as np
+import psutil
+
+from bench.plants import operations
+from bench.plants.history import History, create_series, wait_until_settled
+from bench.plants.plant import DATABASE, DAY_MS, END_MS, LINE, UNJOINED_B, A, B, C, Plant
+from bench.run import Run
+from bench.systems.cluster import Cluster, EarlierRelease
+from bench.systems.system import wait_for
+
+YOUNG_DAYS = 36
+YEAR_DAYS = 365
+OLD_DAYS = 1_826
+REPEATS = 9
+LOADED_POINTS = 2_000_000_000
+REQUEST_POINTS = 600_000
+MEMORY_CAP_BYTES = 4_000_000_000
+DASHBOARD_EVERY_S = 5
+
+Figures = dict[str, float | None]
+
+
+def age(run: Run) -> None:
+    """Starts, queries and flushes of three plants with 36 days and with five years. It needs 25 GB of disk."""
+    young_days, old_days = run.scaled(YOUNG_DAYS), run.scaled(OLD_DAYS, least=2)
+    for plant in (plant for plant in (A, B, C) if run.only in f"plant {plant.name}"):
+        with _built(run, plant, old_days) as history:
+            for cluster in run.clusters:
+                if plant is B and isinstance(cluster, EarlierRelease):
+                    continue  # It would divide the joined partitions again.
+                young = _built_figures(cluster, history, young_days)
+                old = _built_figures(cluster, history, old_days)
+                _compare(run, cluster, plant, (f"{young_days} days", young), (f"{old_days} days", old))
+
+
+def joined(run: Run) -> None:
+    """The files that remain of four days of plant B, with its real values, against those of plant A."""
+    days = run.scaled(4)
+    with _built(run, replace(UNJOINED_B, is_noisy=True), days) as history:
+        for cluster in run.clusters:
+            history.install(cluster, days)
+            cluster.start()
+            wait_until_settled(cluster)
+            run.add("merging, CPU s", cluster, cluster.cpu_s())
+            run.add("files a day before", cluster, history.plant.files_per_day)
+            run.add("files a day afterwards", cluster, _file_count(cluster) / days)
+            run.add("files against plant A's", cluster, _file_count(cluster) / (days * A.files_per_day))
+            operations.count_of_all(history.plant, days).cpu_ms(cluster)
+            operations.daily_means(history.plant, days).cpu_ms(cluster)
+
+
+def loaded(run: Run) -> None:
+    """A store that got two billion points through its port, against a built one of the same age."""
+    for plant in (plant for plant in (A, B, C) if (run.only or "plant A") in f"plant {plant.name}"):
+        days = -(-run.scaled(LOADED_POINTS) // plant.points_per_day)
+        noisy = replace(plant, is_noisy=True)
+        with _built(run, plant, days) as history:
+            for cluster in run.clusters:
+                built = _built_figures(cluster, history, days)
+                cluster.restart(empty=True)
+                _load(cluster, noisy, days)
+                run.add(f"plant {plant.name}, million points", cluster, days * plant.points_per_day / 1e6)
+                _compare(run, cluster, plant, ("built", built), ("loaded", _figures(cluster, noisy, days)))
+
+
+def steady(run: Run) -> None:
+    """Nodes with five years of plant B and 4 GB each take rows and dashboards for `--seconds`."""
+    days = run.scaled(OLD_DAYS)
+    with _built(run, B, days) as history:
+        for cluster in run.clusters:
+            history.install(cluster, days)
+            cluster.start()
+            for node in cluster.local.nodes:
+                psutil.Process(node.pid).rlimit(resource.RLIMIT_DATA, (MEMORY_CAP_BYTES, MEMORY_CAP_BYTES))
+            _wait_until_headers_lead(cluster)
+            terms, cpu_s = _terms(cluster), cluster.cpu_s()
+            waits_s = _write_and_watch(cluster, B, days, max(1, round(run.seconds)))
+            run.add("elections", cluster, _terms(cluster) - terms)
+            run.add("longest write, ms", cluster, 1000 * max(waits_s))
+            run.add("median write, ms", cluster, 1000 * float(np.median(waits_s)))
+            run.add("all nodes, CPU s", cluster, cluster.cpu_s() - cpu_s)
+            run.add("peak memory of a node, MB", cluster, cluster.peak_mb())
+
+
+@contextmanager
+def _built(run: Run, plant: Plant, days: int) -> Iterator[History]:
+    """The clusters lose their links to the files, too, so that the next plant has room."""
+    directory = run.systems[0].directory.parent / "history"
+    yield History(plant, days, directory)
+    for cluster in run.clusters:
+        cluster.restart(empty=True)
+    shutil.rmtree(directory)
+
+
+def _built_figures(cluster: Cluster, history: History, days: int) -> Figures:
+    cluster.restart(empty=True)
+    history.install(cluster, days)
+    cluster.start()
+    figures: Figures = {"first start, CPU ms": 1000 * cluster.cpu_s()}
+    wait_until_settled(cluster)
+    figures["first start and migration, CPU s"] = cluster.cpu_s()
+    return figures | _figures(cluster, history.plant, days)
+
+
+def _figures(cluster: Cluster, plant: Plant, days: int) -> Figures:
+    """The costs of a settled cluster, from a start on."""
+    cluster.restart()
+    figures: Figures = {"start, CPU ms": 1000 * cluster.cpu_s()}
+    wait_until_settled(cluster)
+    figures["memory after the start, MB"] = cluster.peak_mb()
+    figures["files"] = _file_count(cluster)
+    repeated = {
+        "last hour": operations.last_hour(plant),
+        "SELECT LAST": operations.last_value(plant),
+        "SELECT LAST of a silent series": operations.last_value_of_silent_series(),
+    }
+    for name, query in repeated.items():
+        costs = [cluster.required_query_ms(query.sql, query.answer) for _ in range(REPEATS)]
+        figures[f"{name}, first run, CPU ms"] = costs[0]
+        figures[f"{name}, CPU ms"] = min(costs)
+    chart = operations.daily_means(plant, min(days, YEAR_DAYS))
+    figures["daily means of up to a year, first run, CPU ms"] = chart.cpu_ms(cluster)
+    memory_mb = cluster.peak_mb()
+    figures["count(*), first run, CPU ms"] = operations.count_of_all(plant, days).cpu_ms(cluster)
+    figures["count(*), rise of the peak memory, MB"] = cluster.peak_mb() - memory_mb
+    figures["flush of a row with its planning, CPU ms"] = operations.flush_ms(cluster, plant)
+    return figures
+
+
+def _compare(run: Run, cluster: Cluster, plant: Plant, base: tuple[str, Figures], other: tuple[str, Figures]) -> None:
+    """Add two named sets of figures, and the ratio of each figure that both have."""
+    (base_name, base_figures), (other_name, other_figures) = base, other
+    for case, value in other_figures.items():
+        base_value = base_figures[case]
+        run.add(f"plant {plant.name}, {base_name}, {case}", cluster, base_value)
+        run.add(f"plant {plant.name}, {other_name}, {case}", cluster, value)
+        if value is not None and base_value:
+            subject = case.removesuffix(", CPU ms").removesuffix(", CPU s").removesuffix(", MB")
+            run.add(f"plant {plant.name}, {other_name} against {base_name}, {subject}", cluster, value / base_value)
+
+
+def _file_count(cluster: Cluster) -> int:
+    """The data files of one node, without that of the silent series."""
+    return len(list(cluster.local.nodes[0].directory.glob(f"data/*/{DATABASE}/*.parquet"))) - 1
+
+
+def _load(cluster: Cluster, plant: Plant, days: int) -> None:
+    """Write a plant's last days in the order of time, and wait for the merges."""
+    create_series(cluster, plant, END_MS - days * DAY_MS)
+    values = np.stack([plant.values(device) for device in range(plant.devices)])
+    rows = REQUEST_POINTS // (plant.devices * plant.fields)
+    for period_ms in range(END_MS - days * DAY_MS, END_MS, plant.period_ms):
+        for row in range(0, values.shape[2], rows):
+            for devices in plant.kinds():
+                own = values[devices.start : devices.stop, :, row : row + rows]
+                cluster.session.insert_table(plant.table(devices, period_ms + row * plant.step_ms, own), prefix=LINE)
+    cluster.session.execute("FLUSH")
+    wait_until_settled(cluster)
+
+
+def _write_and_watch(cluster: Cluster, plant: Plant, days: int, seconds: int) -> list[float]:
+    """Write each device's row every second, and refresh one panel of a dashboard in turn. Returns each write's wait."""
+    end_ms = END_MS + seconds * plant.step_ms
+    values = np.stack([plant.values_between(device, END_MS, end_ms) for device in range(plant.devices)])
+    panels = cycle(
+        [
+            lambda now_ms: operations.last_hour(plant, now_ms),
+            lambda now_ms: operations.last_value(plant, now_ms),
+            lambda now_ms: operations.last_value_of_silent_series(),
+            lambda now_ms: operations.daily_means(plant, min(days, YEAR_DAYS)),
+        ]
+    )
+    began_at_s = time.monotonic()
+    waits_s = []
+    for row in range(seconds):
+        time.sleep(max(0, began_at_s + row - time.monotonic()))
+        time_ms = END_MS + row * plant.step_ms
+        for devices in plant.kinds():
+            table = plant.table(devices, time_ms, values[devices.start : devices.stop, :, row : row + 1])
+            sent_at_s = time.monotonic()
+            cluster.session.insert_table(table, prefix=LINE)
+            waits_s.append(time.monotonic() - sent_at_s)
+        if row % DASHBOARD_EVERY_S == 0:
+            query = next(panels)(time_ms + plant.step_ms)
+            cluster.required_query_ms(query.sql, query.answer)
+    return waits_s
+
+
+def _wait_until_headers_lead(cluster: Cluster) -> None:
+    """After a start, each data group hands its leadership to its header. That is no election for a silent leader."""
+
+    def headers_lead() -> bool:
+        groups = [group for node in cluster.local.nodes for group in node.report().groups]
+        return all(group.header in (None, group.leader) for group in groups)
+
+    wait_for(headers_lead, "each header leads its group")
+
+
+def _terms(cluster: Cluster) -> int:
+    """The sum of the latest terms of all groups."""
+    groups = sorted(
+        (group for node in cluster.local.nodes for group in node.report().groups), key=lambda each: each.term
+    )
+    return sum({group.header: group.term for group in groups}.values())

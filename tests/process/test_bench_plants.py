@@ -1,0 +1,43 @@
+"""The files that `bench.plants` builds are those that a node would write."""
+
+from contextlib import closing
+from dataclasses import replace
+
+import numpy as np
+import pyarrow.parquet as pq
+import pytest
+
+from bench.plants.history import History
+from bench.plants.plant import DAY_MS, END_MS, HOUR_MS, A
+from iotdb_cluster.storage.logstore.disk import RealDisk
+from iotdb_cluster.storage.timeseries.parquet.format import STATISTICS_KEY, read_index
+from iotdb_cluster.storage.timeseries.parquet.hours import read_hours
+from iotdb_cluster.storage.timeseries.parquet.reader import verify_file
+from iotdb_cluster.storage.timeseries.parquet.statistics import read_table
+
+SMALL = replace(A, devices=3, fields=2, files_ms=(12 * HOUR_MS,))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("plant", [SMALL, replace(SMALL, is_noisy=True), replace(SMALL, fields=30)])
+def test_a_copied_file_has_its_new_times_everywhere(plant, tmp_path):
+    history = History(plant, 2, tmp_path / "history")
+    assert list(range(END_MS - 2 * DAY_MS, END_MS, 12 * HOUR_MS)) == [file.min_time for file in history.files]
+    file = history.files[1]
+    with closing(RealDisk(history.directory, read_only=True)) as disk:
+        verify_file(disk, file.name, file)
+
+    path = history.directory / file.name
+    table, metadata = pq.read_table(path), pq.read_metadata(path)
+    times = np.arange(file.min_time, file.max_time + 1, plant.step_ms)
+    assert np.array_equal(np.tile(times, 3), table["time"].cast("int64"))
+    assert file.min_time == metadata.row_group(0).column(1).statistics.min_raw
+
+    index = read_index(metadata, file.size)
+    assert {(file.min_time, file.max_time)} == {(first, last) for _, first, last in index.time_ranges()}
+    first_times = index.parts.min_time[:]
+    statistics = read_table(metadata.metadata[STATISTICS_KEY.encode()].split(), 1, len(first_times))
+    assert np.array_equal(first_times, statistics[1])
+    (segment,) = index.hours.segments
+    hours = read_hours(path.read_bytes()[slice(*segment.offsets[:2])], segment, index.parts, HOUR_MS)
+    assert file.min_time == hours.first[0]
