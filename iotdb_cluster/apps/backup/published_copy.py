@@ -23,6 +23,7 @@ from pathlib import Path
 
 from iotdb_cluster.apps.backup.day_files import AFTER_CALENDAR, BEFORE_CALENDAR, OUTSIDE_CALENDAR, day_of, directory_of
 from iotdb_cluster.apps.backup.places import Place
+from iotdb_cluster.apps.backup.published_devices import PublishedDevice
 from iotdb_cluster.storage.timeseries.memory.deletions import Span
 from iotdb_cluster.types.lost_files import FileLoss
 
@@ -50,9 +51,11 @@ class Record:
     stale: list[Span] = field(default_factory=lambda: [ALL_DAYS])
     """The days that a run has begun to change."""
     columns: str = ""
-    """A digest of the schema and the tags."""
+    """A digest of the schema. Before 0.8, it also covers the tags and widened series of all devices."""
     expired: dict[str, int] = field(default_factory=dict)
     """The last time whose points the copy keeps, by device or pattern."""
+    devices: dict[str, PublishedDevice] | None = None
+    """None before 0.8."""
 
 
 class PublishedCopy:
@@ -174,6 +177,13 @@ def _decoded_record(data: bytes) -> Record:
             stale=[(int(first), int(last)) for first, last in loose.stale],
             columns=str(loose.columns),
             expired={rule: int(time) for rule, time in loose.expired.items()},
+            devices=None if loose.devices is None else _decoded_devices(loose.devices),
         )
     except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
         return Record()
+
+
+def _decoded_devices(found: dict[str, PublishedDevice]) -> dict[str, PublishedDevice]:
+    return {
+        device: PublishedDevice(str(digest), int(first), int(last)) for device, (digest, first, last) in found.items()
+    }

@@ -1,6 +1,7 @@
 """Brings a copy for analysts up to date (docs/analyse.md).
 
-A day is made again if a data file or a deletion that concerns it is new or gone. It is replaced only if it differs.
+A day is made again if a data file or a deletion that concerns it is new or gone, or if one of its devices has changed.
+It is replaced only if it differs.
 """
 
 import hashlib
@@ -20,6 +21,7 @@ from iotdb_cluster.apps.backup.expired_points import (
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part, expired_times, losses_in
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.published_copy import ALL_DAYS, DAY_FILE, PublishedCopy, Record
+from iotdb_cluster.apps.backup.published_devices import PublishedDevices
 from iotdb_cluster.apps.backup.rows import final_rows, interleaved
 from iotdb_cluster.apps.backup.saved_rows import runs_in
 from iotdb_cluster.apps.backup.sources import RunningCluster
@@ -51,6 +53,7 @@ class _Update:
     """Empty unless the copy keeps expired points."""
     days: set[int]
     """The days that have a file."""
+    devices: PublishedDevices
     changed: set[int] = field(default_factory=set)
     exact: set[str] = field(default_factory=set)
     """The measurements that were found to have an integer that a column of doubles would round."""
@@ -120,11 +123,18 @@ class Publisher:
                 self._save_last_copy(update, loss)
         days_of = {(part, file): form.days_of(file) for part in parts for file in part.content.files}
         inputs = {_input_digest(*each): days for each, days in days_of.items()}
-        columns = self._columns_digest(path, form, parts)
-        spans = [*before.stale, *((day, day) for day in update.days.symmetric_difference(before.days))]
+        spans = [
+            *before.stale,
+            *update.devices.outdated_days(),
+            *((day, day) for day in update.days.symmetric_difference(before.days)),
+        ]
         spans += [(inputs | before.inputs)[key] for key in inputs.keys() ^ before.inputs.keys()]
+        if not self._has_same_columns(before, path, form, parts):
+            spans = [ALL_DAYS]
+        elif before.devices is None:
+            update.devices.assume_all_in((min(update.days, default=0), max(update.days, default=0)))
         # The gaps between the gaps are the same days, sorted and joined.
-        stale = spans_without(spans_without(spans)) if columns == before.columns else [ALL_DAYS]
+        stale = spans_without(spans_without(spans))
         self.copy.save(path, replace(before, cluster=self._cluster, stale=stale, expired=update.expired))
 
         windows = _windows(stale, days_of)
@@ -143,21 +153,33 @@ class Publisher:
             self.progress.advance(sum(file.rows for _, file in files))
         for day in sorted(unmade):
             self._make_day(update, day, ())
-        nodes = sorted(self.source.preferred.items())
-        self.copy.save(path, Record(self._cluster, nodes, inputs, sorted(update.days), [], columns, update.expired))
+        after = Record(
+            cluster=self._cluster,
+            nodes=sorted(self.source.preferred.items()),
+            inputs=inputs,
+            days=sorted(update.days),
+            stale=[],
+            columns=self._columns_digest(form),
+            expired=update.expired,
+            devices=update.devices.to_record(keeps_deleted=self.copy.keeps_expired),
+        )
+        self.copy.save(path, after)
 
     def _prepare(self, path: str, parts: Sequence[Part], before: Record) -> tuple[_Update, Callable[..., DayFormat]]:
         """Also returns a function that makes the format again for other `exact` measurements."""
         copy, state = self.copy, self.source.state
         series = [one.schema for part in parts for database in part.content.databases for one in database.series]
-        new_form = partial(DayFormat, series, DeviceTags(runs_in(parts), state.tag_keys), state.precision)
+        tags = DeviceTags(runs_in(parts), state.tag_keys)
+        new_form = partial(DayFormat, series, tags, state.precision)
         expired = latest_expiry(before.expired, expired_times(state, path, parts)) if copy.keeps_expired else {}
-        update = _Update(path, new_form(), expired, copy.days_of(path))
+        update = _Update(
+            path, new_form(), expired, copy.days_of(path), PublishedDevices(before.devices or {}, tags, parts)
+        )
         files = {day: copy.path_of(path, day) for day in sorted(update.days)}
         kept = [file for day, file in files.items() if update.may_have_expired_rows(day)]
         if not kept:
             # Usually the columns are those of the last run, and no file needs to be fetched to learn their names.
-            is_same = self._columns_digest(path, update.form, parts) == before.columns
+            is_same = self._has_same_columns(before, path, update.form, parts)
             published = update.form.schema if is_same else readable_schema(copy.place, files.values())
             new_form = partial(new_form, published=published)
         else:
@@ -181,11 +203,18 @@ class Publisher:
                 f"{counted(len(days), 'day')} from before that, which may be the last copy of the lost points"
             )
 
-    def _columns_digest(self, path: str, form: DayFormat, parts: Sequence[Part]) -> str:
-        """If it changes, every day may differ."""
+    def _has_same_columns(self, before: Record, path: str, form: DayFormat, parts: Sequence[Part]) -> bool:
+        """Otherwise every day may differ."""
+        if before.devices is None:
+            return before.columns == self._digest_before_0_8(path, form, parts)
+        return before.columns == self._columns_digest(form)
+
+    def _columns_digest(self, form: DayFormat) -> str:
+        return _digest(form.schema.names, form.schema.types, self.copy.keeps_expired)
+
+    def _digest_before_0_8(self, path: str, form: DayFormat, parts: Sequence[Part]) -> str:
         of_series = sorted((device, tags) for device, tags in form.tags.of_series.items() if tags)
         of_paths = self.source.state.tag_keys.below(path)
-        # While other devices keep the old type, a widening moves values between columns that both exist.
         widened = sorted(
             (device, sorted(keys)) for part in parts for device, keys in part.widened_series().of_device.items()
         )
@@ -206,7 +235,7 @@ class Publisher:
         if update.may_have_expired_rows(day):
             tables = with_expired_rows(tables, copy.place, copy.path_of(path, day), update.expired, update.form)
         with new.open("wb") as file:
-            row_count = update.form.write(day, tables, file)
+            row_count = update.form.write(day, update.devices.noting(day, tables), file)
         if row_count:
             update.days.add(day)
             if copy.replace_day(path, day, new):

@@ -1,0 +1,65 @@
+"""Which days of a published copy depend on which device.
+
+Besides its points, a device gives each of its rows its tags, and the columns into which its widened series go. If these
+change, only the days with rows of that device can differ. A new device changes no day but by its points.
+"""
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from iotdb_cluster.apps.backup.device_tags import DeviceTags
+from iotdb_cluster.apps.backup.parts import Part
+from iotdb_cluster.storage.timeseries.memory.deletions import Span
+
+
+class PublishedDevice(NamedTuple):
+    """A digest of a device's tags and widened series, and a span of days that has all its published rows."""
+
+    digest: str
+    first_day: int
+    last_day: int
+
+
+class PublishedDevices:
+    """The devices that have had rows in the copy of a database, during one run."""
+
+    def __init__(self, before: Mapping[str, PublishedDevice], tags: DeviceTags, parts: Sequence[Part]) -> None:
+        self._before = before
+        self._days: dict[str, Span] = {device: (each.first_day, each.last_day) for device, each in before.items()}
+        widened = {device: sorted(keys) for part in parts for device, keys in part.widened_series().of_device.items()}
+        self._digests = {device: _digest(tags.of(device), widened.get(device)) for device in tags.of_series}
+        """Of the devices that exist."""
+
+    def outdated_days(self) -> list[Span]:
+        """The days of the devices that have changed. The points of a deleted device go with its deletion."""
+        return [
+            (before.first_day, before.last_day)
+            for device, before in self._before.items()
+            if self._digests.get(device, before.digest) != before.digest
+        ]
+
+    def assume_all_in(self, days: Span) -> None:
+        """For a copy whose record does not say where the devices have rows."""
+        self._days = dict.fromkeys(self._digests, days)
+
+    def noting(self, day: int, tables: Iterable[Any]) -> Iterator[Any]:
+        """Pass on the tables of a day, and note their devices."""
+        for table in tables:
+            for device in table["device"].unique().to_pylist():
+                first, last = self._days.get(device, (day, day))
+                self._days[device] = min(first, day), max(last, day)
+            yield table
+
+    def to_record(self, *, keeps_deleted: bool) -> dict[str, PublishedDevice]:
+        """If the copy keeps expired rows, a deleted device can return with other tags, so it stays in the record."""
+        found = {}
+        for device, days in self._days.items():
+            if device in self._digests or keeps_deleted:
+                digest_before = self._before[device].digest if device in self._before else ""
+                found[device] = PublishedDevice(self._digests.get(device, digest_before), *days)
+        return found
+
+
+def _digest(tags: Mapping[str, str], widened: object) -> str:
+    return hashlib.sha256(repr((sorted(tags.items()), widened)).encode()).hexdigest()[:16]
