@@ -13,6 +13,7 @@ from rich.filesize import decimal
 
 from iotdb_cluster.apps.backup.archive import GENERATIONS, Archive, BackupGeneration, number_of, open_archive, time_of
 from iotdb_cluster.apps.backup.backups import back_up, damage_in
+from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.decoded_size import DECODED_MAX_MB, USUAL_BYTES
 from iotdb_cluster.apps.backup.last_copies import last_copies
 from iotdb_cluster.apps.backup.merges import MergeOptions
@@ -65,6 +66,9 @@ def backup(
     node: NodeOption = None,
     user: UserOption = "root",
     password: PasswordOption = "root",
+    check_every: Annotated[
+        int, typer.Option(metavar="N", min=1, help="Read each old file of DEST only in one of N runs.")
+    ] = 1,
 ) -> None:
     """Back up the cluster while it runs.
 
@@ -72,6 +76,8 @@ def backup(
     """
     if (list_ or verify) and (keep or from_dir):
         raise CommandRefused("--list and --verify change nothing, so they go without --keep and --from-dir")
+    if (list_ or verify) and check_every > 1:
+        raise CommandRefused("--check-every is for making a backup. --verify always reads all files")
     if list_ or verify:
         _inspect(dest, lists=list_, verifies=verify)
         return
@@ -86,7 +92,7 @@ def backup(
         before = next(archive.readable(lambda damage: bar.say(str(damage))), None)
         source: Source | None = stopped if calls is None else RunningCluster(calls, before.nodes if before else {})
         assert source is not None, "it is one of the two"
-        made = back_up(source, archive, before, began, bar)
+        made = back_up(source, archive, before, began, bar, CheckPlan.of(archive, check_every, keep))
         bar.stop()
         say(f"generation {described(made)}; {decimal(archive.copied_bytes)} copied")
         if stopped is not None:

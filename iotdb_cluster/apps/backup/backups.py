@@ -5,6 +5,7 @@ from datetime import datetime
 from functools import partial
 
 from iotdb_cluster.apps.backup.archive import FILES, Archive, BackupGeneration, archived, path_of
+from iotdb_cluster.apps.backup.checking import CheckPlan
 from iotdb_cluster.apps.backup.parts import OfferedPart, Part
 from iotdb_cluster.apps.backup.progress import Progress
 from iotdb_cluster.apps.backup.sources import Source
@@ -12,9 +13,16 @@ from iotdb_cluster.cluster.transfer.pull import discard_if_damaged
 from iotdb_cluster.errors import CommandRefused, Corruption
 from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
 
+_READS_ALL = CheckPlan()
+
 
 def back_up(
-    source: Source, archive: Archive, before: BackupGeneration | None, now: datetime, progress: Progress
+    source: Source,
+    archive: Archive,
+    before: BackupGeneration | None,
+    now: datetime,
+    progress: Progress,
+    checks: CheckPlan = _READS_ALL,
 ) -> BackupGeneration:
     """Add a generation. Only the files that the archive lacks, or has with damage, are copied."""
     if before is not None and before.state.cluster_id != source.state.cluster_id:
@@ -23,7 +31,7 @@ def back_up(
         )
     state, found = source.state, dict[str, list[Part]]()
     for path in state.databases:
-        if offered := source.use(path, partial(_copy, archive, progress, path)):
+        if offered := source.use(path, partial(_copy, archive, checks, progress, path)):
             found[path] = [Part(part.node, archived(part.content), part.buckets) for part in offered]
     for path in sorted(source.lost_to_drops()):
         progress.say(f"{path} was dropped meanwhile, so it is not in this generation")
@@ -43,10 +51,13 @@ def _lacking(archive: Archive, database: str, files: tuple[DataFile, ...]) -> se
     return {file for file in files if stored.get(file.name) != file.size}
 
 
-def _copy(archive: Archive, progress: Progress, database: str, part: OfferedPart) -> None:
+def _copy(archive: Archive, checks: CheckPlan, progress: Progress, database: str, part: OfferedPart) -> None:
     place, copies = archive.place, archived(part.content).files
     lacking = _lacking(archive, database, copies)
-    to_check = [] if place.checks_itself else [file for file in copies if file not in lacking]
+    due = (
+        [] if place.checks_itself else checks.due_files(database, Part(part.node, archived(part.content), part.buckets))
+    )
+    to_check = [file for file in due if file not in lacking]
     progress.begin(f"checking {database}", sum(file.size for file in to_check))
     for file in to_check:
         if discard_if_damaged(place.disk, file, path_of(file)):

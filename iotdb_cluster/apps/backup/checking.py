@@ -1,0 +1,78 @@
+"""Which old files a backup reads to find damage (`backup --check-every`)."""
+
+from bisect import bisect_right
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import accumulate, islice
+
+from iotdb_cluster.apps.backup.archive import Archive, number_of
+from iotdb_cluster.apps.backup.parts import Part
+from iotdb_cluster.errors import Corruption
+from iotdb_cluster.storage.timeseries.parquet.manifest import DataFile
+from iotdb_cluster.types.buckets import Buckets
+
+
+@dataclass(frozen=True, slots=True)
+class CheckPlan:
+    """Each file has its turn in one of `every` consecutive generations. By default, every run reads all files.
+
+    A file is also read if `--keep` is about to remove another file with some of its times. That file may be an older
+    copy of the same points, and the only one left if this one is damaged.
+    """
+
+    every: int = 1
+    generation: int = 0
+    outgoing: dict[str, set[tuple[DataFile, Buckets]]] = field(default_factory=dict)
+    """By database: the files that `--keep` removes unless the new generation has them, and the buckets of each."""
+
+    @classmethod
+    def of(cls, archive: Archive, every: int, keep: int | None) -> "CheckPlan":
+        """The plan for the next generation. Afterwards, all but `keep` generations may be removed."""
+        names = archive.names()
+        if every == 1 or not names:
+            return cls()
+        try:
+            outgoing = {} if keep is None else _outgoing_files(archive, keep)
+        except Corruption:
+            # A damaged generation may name any file.
+            return cls()
+        return cls(every, number_of(names[-1]) + 1, outgoing)
+
+    def due_files(self, database: str, part: Part) -> list[DataFile]:
+        """The files to read among those of a part of the new generation, which have their names in the archive."""
+        staying = {file.name for file in part.content.files}
+        removed = _Times(
+            file
+            for file, buckets in self.outgoing.get(database, ())
+            if file.name not in staying and not buckets.isdisjoint(part.buckets)
+        )
+        return [file for file in part.content.files if self._has_turn(file) or removed.overlap(file)]
+
+    def _has_turn(self, file: DataFile) -> bool:
+        return int.from_bytes(file.digest) % self.every == self.generation % self.every
+
+
+def _outgoing_files(archive: Archive, keep: int) -> dict[str, set[tuple[DataFile, Buckets]]]:
+    """The files that none of the newest generations has. The new generation will be one of the `keep`."""
+    generations = map(archive.load, reversed(archive.names()))
+    staying = {file.name for generation in islice(generations, keep - 1) for file in generation.files}
+    outgoing: dict[str, set[tuple[DataFile, Buckets]]] = {}
+    for generation in generations:
+        for database, parts in generation.databases.items():
+            for part in parts:
+                files = [(file, part.buckets) for file in part.content.files if file.name not in staying]
+                outgoing.setdefault(database, set()).update(files)
+    return outgoing
+
+
+class _Times:
+    """The times of some files."""
+
+    def __init__(self, files: Iterable[DataFile]) -> None:
+        spans = sorted((file.min_time, file.max_time) for file in files)
+        self._firsts = [first for first, _ in spans]
+        self._greatest_lasts: Sequence[int] = list(accumulate((last for _, last in spans), max))
+
+    def overlap(self, file: DataFile) -> bool:
+        begun = bisect_right(self._firsts, file.max_time)
+        return begun > 0 and self._greatest_lasts[begun - 1] >= file.min_time

@@ -1,0 +1,82 @@
+"""`backup --check-every`: which old files a run reads."""
+
+import pytest
+
+from iotdb_cluster.apps.backup import backups
+from tests.apps.backup.conftest import command
+
+pytestmark = pytest.mark.slow
+
+RARELY = ("--check-every", 2**100)
+"""No file has its turn."""
+
+
+@pytest.fixture
+def dest(tmp_path):
+    return tmp_path / "backup"
+
+
+@pytest.fixture
+def read(monkeypatch):
+    """The names of the files that runs have read to check them."""
+    names, check = [], backups.discard_if_damaged
+
+    def noting(disk, file, path):
+        names.append(file.name)
+        return check(disk, file, path)
+
+    monkeypatch.setattr(backups, "discard_if_damaged", noting)
+    return names
+
+
+def files_of(dest):
+    return set(dest.glob("files/*/*"))
+
+
+def flip_a_bit(file):
+    data = bytearray(file.read_bytes())
+    data[10] ^= 1
+    file.write_bytes(data)
+
+
+def test_each_file_is_read_once_in_so_many_runs(server, dest, read):
+    server.sql(*(f"INSERT INTO root.db{number}.d(time, v) VALUES (1, {number})" for number in range(8)))
+    server.run("backup", dest)
+    flip_a_bit(min(files_of(dest)))
+    for _ in range(3):
+        server.run("backup", dest, "--check-every", 3, "--keep", 2)
+    assert sorted(file.name for file in files_of(dest)) == sorted(read)
+    assert 0 == command("backup", dest, "--verify").status
+
+
+def test_a_file_of_the_wrong_size_is_replaced_at_once(server, dest, read):
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1)")
+    server.run("backup", dest)
+    (file,) = files_of(dest)
+    file.write_bytes(file.read_bytes()[:-1])
+    server.run("backup", dest, *RARELY)
+    assert ([], 0) == (read, command("backup", dest, "--verify").status)
+
+
+@pytest.mark.parametrize("is_old_generation_damaged", [False, True])
+def test_a_file_is_read_before_an_older_copy_of_its_points_is_pruned(server, dest, read, is_old_generation_damaged):
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (1, 1), (2, 2)", "INSERT INTO root.b.d(time, v) VALUES (1, 1)")
+    server.run("backup", dest)
+    older = files_of(dest)
+    server.sql("DROP DATABASE root.a", "INSERT INTO root.a.d(time, v) VALUES (2, 2), (3, 3)")
+    server.run("backup", dest, *RARELY, "--keep", 3)
+    (newer,) = files_of(dest) - older
+    flip_a_bit(newer)
+    server.sql("INSERT INTO root.a.d(time, v) VALUES (9, 9)")
+    server.run("backup", dest, *RARELY, "--keep", 3)
+    assert [] == read
+
+    if is_old_generation_damaged:
+        flip_a_bit(min(dest.glob("generations/*")))
+    server.run("backup", dest, *RARELY, "--keep", 3)
+    assert (3 if is_old_generation_damaged else 1) == len(read)
+    assert 0 == command("backup", dest, "--verify").status
+
+
+def test_verify_does_not_take_the_option(dest):
+    assert "always reads all files" in command("backup", dest, "--verify", "--check-every", 2).err
