@@ -110,7 +110,7 @@ class GroupStore(StoreReads):
 
         `submit` runs small tasks in the background, such as the removal of files. Raise `Corruption` with file and
         offset if the catalog, the schema or the footer of a recent file is damaged, or if a file is missing.
-        `check_files` reads the rest.
+        `check_file` reads the rest.
         The files must cover the entry `at_least`, because the log has dropped it.
         """
         # Each request has a thread of its own, so the thread pools of pyarrow would be idle.
@@ -212,18 +212,23 @@ class GroupStore(StoreReads):
         if path in self._files:
             self._access.opened.note_damage(path, Corruption(f"{self._place.directory}/{path}", 0, why, WAY_OUT))
 
-    def check_files(self) -> Iterator[None]:
-        """Compare all files with their checksums, one block at each step, for any thread. See `damage` afterwards."""
-        for file in self._catalog.files:
-            path = file.directory_path
-            try:
-                yield from verified_blocks(self._place.disk, f"{self._place.directory}/{path}", file)
-            except Corruption as damage:
-                # A file that was merged with others meanwhile is missing.
-                if path in self._files:
-                    self._access.opened.note_damage(path, damage)
-            else:
-                self._access.opened.note_checked(path)
+    def data_files(self) -> Iterator[DataFile]:
+        """All files that the manifest names now. For any thread."""
+        return self._catalog.files
+
+    def check_file(self, path: str) -> Iterator[None]:
+        """Compare a file with its checksums, one block at each step, for any thread. See `damage` afterwards."""
+        file = self._files.get(path)
+        if file is None:
+            return
+        try:
+            yield from verified_blocks(self._place.disk, f"{self._place.directory}/{path}", file)
+        except Corruption as damage:
+            # A file that was merged with others meanwhile is missing.
+            if path in self._files:
+                self._access.opened.note_damage(path, damage)
+        else:
+            self._access.opened.note_checked(path)
 
     @property
     def catalog(self) -> CatalogHealth:

@@ -236,6 +236,10 @@ def test_a_damaged_file_is_refused_with_its_name_and_place(bench: Any, place: in
     assert [path] == [found.path for found in damage_in(bench.disk, DIRECTORY)]
 
 
+def checked_blocks(store: Any) -> int:
+    return len([block for file in store.data_files() for block in store.check_file(file.directory_path)])
+
+
 def test_damage_that_no_start_reads_is_found_by_the_check(bench: Any) -> None:
     bench.device("root.sg.d", t=T)
     noise = np.random.default_rng(1).bytes(3 << 20)
@@ -245,7 +249,7 @@ def test_damage_that_no_start_reads_is_found_by_the_check(bench: Any) -> None:
     bench.disk.files[path][(1 << 20) + 5] ^= 1
     bench.reopen()
     assert bench.store.damage is None
-    assert 1 == len(list(bench.store.check_files()))
+    assert 1 == checked_blocks(bench.store)
     assert "offset 1048576: the checksum of bytes 1048576 to 2097152" in str(bench.store.damage)
 
 
@@ -258,7 +262,7 @@ def test_a_file_is_mapped_to_memory_once_it_was_checked(bench: Any, monkeypatch:
     monkeypatch.setattr(bench.disk, "view", lambda path: mapped.append(path) or memoryview(bench.disk.read(path)))
     assert [(1, 1.0), (2, 2.0)] == read_all(bench.store, "root.sg.d.a")
     assert [] == mapped
-    assert 1 == len(list(bench.store.check_files()))
+    assert 1 == checked_blocks(bench.store)
     assert [(1, 1.0), (2, 2.0)] == read_all(bench.store, "root.sg.d.a")
     assert 1 == len(mapped)
     assert bench.store.damage is None

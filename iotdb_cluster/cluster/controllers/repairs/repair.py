@@ -5,12 +5,13 @@ and it is the same on every member that has applied it. A replica that could be 
 pulled. One that could not does not vote, acknowledge or serve until then.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import structlog
 
 from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.repairs.file_checks import checked_blocks
 from iotdb_cluster.cluster.controllers.repairs.start_files import StartFiles
 from iotdb_cluster.cluster.controllers.startup.group_maker import GroupMaker, committed_in, log_of, store_directory
 from iotdb_cluster.cluster.datagroup.groups import DataGroups
@@ -124,7 +125,7 @@ class RepairController:
         for group in self._context.disk.list_directory(PULLED_DIRECTORY):
             if group not in map(str, self._damaged):
                 self._context.disk.remove_directory(f"{PULLED_DIRECTORY}/{group}")
-        blocks = self._checked_blocks()
+        blocks = checked_blocks(self._context, self._groups)
         begun_at_ms = clock.now_ms()
         start_files_at_ms = begun_at_ms
         while not end.done:
@@ -136,7 +137,8 @@ class RepairController:
             await self._repair_all()
             is_reading = next(blocks, False)
             if not is_reading and clock.now_ms() - begun_at_ms >= CHECK_AGAIN_MS:
-                blocks, begun_at_ms = self._checked_blocks(), clock.now_ms()
+                blocks = checked_blocks(self._context, self._groups)
+                begun_at_ms = clock.now_ms()
             idle_ms = REPAIR_AGAIN_MS if self._damaged or self._start_files.has_damage else IDLE_MS
             await pause(Deadline.after(clock, BLOCK_PAUSE_MS if is_reading else idle_ms), end)
         if any(not self._other_voters(member.raft.membership) for member in self._groups):
@@ -151,12 +153,6 @@ class RepairController:
         while self._start_files.has_damage and not deadline.has_passed(clock.now_ms()):
             await pause(Deadline.after(clock, CLOSE_POLL_MS))
             await self._start_files.rewrite()
-
-    def _checked_blocks(self) -> Iterator[bool]:
-        """Check all files of this node. Return true after each block."""
-        for member in self._groups:
-            for _ in member.store.check_files():
-                yield True
 
     def _look_for_damage(self) -> None:
         for member in self._groups:
