@@ -135,3 +135,15 @@ def test_joined_files_are_not_divided_again(way):
     settle(bench)
     assert (JOINED, 3) == (spans_of(bench), len(states_of(bench)))
     assert_whole(bench)
+
+
+def test_compaction_ends_although_no_index_fits_the_cache():
+    """Each of the changed partitions needs its indexes, and the next survey replaces them."""
+    bench = plant()
+    settle(bench)
+    bench.settings = replace(SETTINGS, index_cache_bytes=0)
+    bench.reopen()
+    write_rows(bench, "plc0", [1, 17], "plc0_v")
+    bench.flush()
+    settle(bench)
+    assert_whole(bench)

@@ -89,22 +89,27 @@ class Chooser:
         batch = list(_batch(chain.from_iterable(_partitions_in(databases, {state}, {}) for state in states)))
         merges: list[Choice] = []
         rewrites: list[Choice] = []
-        survey: Survey | None = None
+        surveys: list[Survey] = []
+        idle: list[PartitionWork] = []
         for usable, partition in batch:
             work = self._work_in(usable, partition, settings)
-            if (needed := _survey_for(work)) is not None:
-                # Facts of older partitions can wait for a round, which is rationed.
-                survey = survey or (needed if work.is_filling else None)
-                continue
+            count = len(merges) + len(rewrites) + len(surveys)
             try:
-                merges += work.merges()
-                rewrites += () if self._flushes_until_rewrite else work.rewrites(most_bytes)
+                if (needed := _survey_for(work)) is None:
+                    merges += work.merges()
+                    rewrites += () if self._flushes_until_rewrite else work.rewrites(most_bytes)
+                elif work.is_filling:  # The facts of older partitions can wait for a round, which is rationed.
+                    surveys.append(needed)
             except _IndexMissing:
                 if partition.state is PartitionState.CHANGED:
-                    survey = survey or Survey(work.database, tuple(work.files))
+                    surveys.append(Survey(work.database, tuple(work.files)))
+            if count == len(merges) + len(rewrites) + len(surveys):
+                idle.append(work)
+        # They are deferred at once. Otherwise, partitions whose indexes displace each other would take turns for ever.
+        more = _defer(databases, idle)
         best = max(merges, key=lambda choice: choice.flushes, default=None)
         rewrite = min(rewrites, key=lambda choice: min(file.clean for file in choice.files), default=None)
-        return best or next_split(databases, splits, most_bytes) or rewrite or survey or _defer(databases, batch)
+        return best or next_split(databases, splits, most_bytes) or rewrite or next(iter(surveys), more)
 
     def _next_of_round(
         self, databases: Sequence[Usable], settings: StoreSettings, most_bytes: float
@@ -218,11 +223,11 @@ def _survey_for(work: PartitionWork) -> Survey | None:
     return Survey(work.database, files) if files else None
 
 
-def _defer(databases: Sequence[Usable], batch: Sequence[tuple[Usable, Partition]]) -> Survey | None:
+def _defer(databases: Sequence[Usable], idle: Sequence[PartitionWork]) -> Survey | None:
     """Leave partitions without urgent work to the round. If other changed ones are left, the choice must go on."""
     deferred: dict[str, dict[Partition, PartitionState]] = {}
-    for usable, partition in batch:
-        deferred.setdefault(usable.database.path, {})[partition] = PartitionState.DEFERRED
+    for work in idle:
+        deferred.setdefault(work.database, {})[work.partition] = PartitionState.DEFERRED
     for usable in databases:
         database = usable.database
         database.files = database.files.with_states(deferred.get(database.path, {}))
