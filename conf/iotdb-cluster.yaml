@@ -82,7 +82,7 @@ replica_num: 1
 
 # ---- Sessions, queries and writes of clients.
 
-# A write that takes longer fails with an unknown outcome. 0: connection_time_out_ms.
+# A write that makes no progress for this time fails with an unknown outcome. 0: connection_time_out_ms.
 #write_deadline_ms: 0
 
 # Create unknown series on insert, with a type that fits the value.
@@ -232,7 +232,7 @@ replica_num: 1
 # Maximum time without a leader before a node starts an election.
 #election_timeout_max_ms: 1500
 
-# A leader steps down if an entry is not committed within this time.
+# A leader steps down if its waiting entries make no progress for this time.
 #leader_stall_timeout_ms: 5000
 
 # Maximum bytes of log entries in one request.
@@ -253,10 +253,10 @@ replica_num: 1
 # Maximum time to hand leadership over.
 #transfer_timeout_ms: 1500
 
-# Maximum time to wait for the response to a heartbeat, a vote request or log entries.
+# Maximum time for a heartbeat or a vote request, and without progress for log entries.
 #raft_call_timeout_ms: 1500
 
-# Maximum time for a follower to install a snapshot. After that, it is sent again.
+# Maximum time without progress while a follower takes a snapshot. After that, it is sent again.
 #snapshot_timeout_ms: 600000
 
 # ---- Directories, files and memory.
@@ -292,7 +292,7 @@ replica_num: 1
 # Maximum rate at which this node copies files from other nodes.
 #slot_move_mb_per_second: 64
 
-# When data moves to this node: maximum time to wait for a source before another one is asked.
+# When data moves to this node: maximum time without progress before another source is asked.
 #slot_move_call_timeout_ms: 5000
 
 # A move of data without any progress for this time is aborted and started again.

@@ -8,11 +8,13 @@ import threading
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import Any, Generic, TypeAlias, TypeVar, cast
 
-from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.clock import Clock, Deadline, RequestProgress
 from iotdb_cluster.errors import OutcomeUnknown
 
 T = TypeVar("T")
 
+LOOK_MS = 500
+"""A request that waits for the transfer of another thread looks this often whether that has advanced."""
 
 Suspension: TypeAlias = "Pending[Any] | Within[Any]"
 """A waiting coroutine yields this. Resume it when its `pending` is done, or its `deadline`, if any, has passed."""
@@ -234,13 +236,39 @@ class ChangeSignal:
         announced.resolve(None)
 
 
-async def pause(deadline: Deadline, change: Pending[None] | None = None) -> None:
+async def pause(deadline: Deadline, change: Pending[Any] | None = None) -> None:
     reached = OutcomeUnknown("the pause is over")
     try:
         await (change or Pending[None]()).within(deadline, reached)
     except OutcomeUnknown as error:
         if error is not reached:
             raise
+
+
+async def while_advancing(
+    pending: Pending[T],
+    advanced_at_ms: Callable[[], int | None],
+    clock: Clock,
+    deadline: Deadline | None,
+    late: str = "",
+) -> T:
+    """Wait for a value that depends on the transfer of another thread. Raises `OutcomeUnknown(late)` at the deadline.
+
+    Each new time of `advanced_at_ms` counts as progress of the present request.
+    """
+    seen_ms = advanced_at_ms()
+    while not pending.done:
+        look = Deadline.after(clock, LOOK_MS)
+        await pause(look if deadline is None else min(look, deadline), pending)
+        if pending.done:
+            break
+        now_ms, newest_ms = clock.now_ms(), advanced_at_ms()
+        if newest_ms is not None and newest_ms != seen_ms:
+            seen_ms = newest_ms
+            RequestProgress.current().note(now_ms)
+        if deadline is not None and deadline.has_passed(now_ms):
+            raise OutcomeUnknown(late)
+    return pending.result()
 
 
 def backoff_ms(attempt: int, first_ms: int, longest_ms: int) -> int:

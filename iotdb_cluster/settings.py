@@ -268,7 +268,7 @@ class Settings:
 
     write_deadline_ms: int = CLIENTS.setting(
         0,
-        "A write that takes longer fails with an unknown outcome. 0: connection_time_out_ms.",
+        "A write that makes no progress for this time fails with an unknown outcome. 0: connection_time_out_ms.",
         _between(0, 86_400_000),
     )
     enable_auto_create_schema: bool = CLIENTS.setting(
@@ -417,7 +417,7 @@ class Settings:
         1_500, "Maximum time without a leader before a node starts an election.", TIME_MS
     )
     leader_stall_timeout_ms: int = RAFT.setting(
-        5_000, "A leader steps down if an entry is not committed within this time.", TIME_MS
+        5_000, "A leader steps down if its waiting entries make no progress for this time.", TIME_MS
     )
     append_max_bytes: int = RAFT.setting(
         4 * MIB, "Maximum bytes of log entries in one request.", _between(1024, 512 * MIB)
@@ -434,10 +434,12 @@ class Settings:
     )
     transfer_timeout_ms: int = RAFT.setting(1_500, "Maximum time to hand leadership over.", TIME_MS)
     raft_call_timeout_ms: int = RAFT.setting(
-        1_500, "Maximum time to wait for the response to a heartbeat, a vote request or log entries.", TIME_MS
+        1_500, "Maximum time for a heartbeat or a vote request, and without progress for log entries.", TIME_MS
     )
     snapshot_timeout_ms: int = RAFT.setting(
-        600_000, "Maximum time for a follower to install a snapshot. After that, it is sent again.", TIME_MS
+        600_000,
+        "Maximum time without progress while a follower takes a snapshot. After that, it is sent again.",
+        TIME_MS,
     )
 
     memtable_limit_mb: int = STORAGE.setting(
@@ -477,7 +479,7 @@ class Settings:
     )
     slot_move_call_timeout_ms: int = STORAGE.setting(
         5_000,
-        "When data moves to this node: maximum time to wait for a source before another one is asked.",
+        "When data moves to this node: maximum time without progress before another source is asked.",
         _between(100, 600_000),
     )
     slot_move_timeout_s: int = STORAGE.setting(

@@ -131,16 +131,20 @@ struct DiskSpeed {
 struct Links {
   1: required list<i32> answering
   2: required list<i32> silent
-  /** false while it is partly cut off, and for a while after that or after its disk has stalled */
+  /** false while it is partly cut off, and for a while after any failure as a leader */
   3: required bool should_lead
   /** format 5: its free disk beyond twice disk_reserve_mb */
   4: optional i64 spare_mb
-  /** format 6: 1 with the setting avoid_leading, 2 with a slow disk */
+  /** format 6: 1 with the setting avoid_leading, 2 with a slow disk; format 9: 3 while it reaches no majority */
   5: optional i32 reluctance
   /** format 6 */
   6: optional DiskSpeed disk_speed
   /** format 8: what its series leave of series_memory_limit_mb; negative above that limit */
   7: optional i64 spare_series_bytes
+  /** format 9: true if files of a move have arrived since its last round of probes */
+  8: optional bool is_copying
+  /** format 9: bytes without a meaning, which make a probe larger than one packet */
+  9: optional binary padding
 }
 
 struct ReadIndexAnswer {

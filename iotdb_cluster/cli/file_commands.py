@@ -62,7 +62,14 @@ def export(
     with (
         resumable("export", Path(f"{file}{PARTS_SUFFIX}")),
         logged_in(
-            node, user, password, timeout_ms=60_000, time_zone=zone, dialect=dialect, todays_sql=todays_sql
+            node,
+            user,
+            password,
+            timeout_ms=60_000,
+            time_zone=zone,
+            dialect=dialect,
+            todays_sql=todays_sql,
+            transfers=True,
         ) as session,
         ProgressBar() as bar,
     ):

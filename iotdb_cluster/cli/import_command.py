@@ -100,7 +100,7 @@ def import_(
     )
     zone = zone_named(time_zone)
     # A part may be sent twice, as with --resume. So an import survives the death of a leader that it has just called.
-    log_in = partial(logged_in, node, user, password, time_zone=zone, direct=True, repeatable=True)
+    log_in = partial(logged_in, node, user, password, time_zone=zone, direct=True, repeatable=True, transfers=True)
     if bad_rows is not None:
         _check_bad_rows(bad_rows, files)
     _import(files, options, zone, log_in, bad_rows, int(max_unpacked * 10**9), dry_run=dry_run, resume=resume)

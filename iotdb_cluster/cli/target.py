@@ -56,17 +56,21 @@ def logged_in(
     *,
     needs_quorum: bool = False,
     dialect: str | None = "2020",
+    transfers: bool = False,
     **more: Any,
 ) -> "Session":
     """Log in, and name the node at a terminal; raises `CommandRefused` soon if no node serves.
 
     Weak reads work without a quorum, so its lack is only a warning, unless the command `needs_quorum`.
     Commands write their own statements in the `dialect` of 2020. Those that run a user's statements pass the option.
+    For a command that `transfers` files, timeouts limit only silence.
     """
-    from iotdb_cluster.client.session import Session  # Commands without a login do not need numpy and Arrow.
+    # Commands without a login do not need numpy and Arrow.
+    from iotdb_cluster.client.internal_session import TransferSession
+    from iotdb_cluster.client.session import Session
 
     nodes = client_nodes(node)
-    session = Session(nodes, user, password, dialect=dialect, **more)
+    session = (TransferSession if transfers else Session)(nodes, user, password, dialect=dialect, **more)
     try:
         session.open(within_ms=LOGIN_MS * len(nodes) + SLOW_LOGIN_MS)
     except TlsFailed as error:

@@ -98,3 +98,12 @@ class InternalSession(Session):
         except RequestError as error:
             # Nodes before 0.4.0 lack this method.
             log.debug("refusal_not_reported", reason=error.message)
+
+
+class TransferSession(InternalSession):
+    """A session for programs that choose the size of their calls themselves, such as `import`.
+
+    Its `timeout_ms` limits silence, and not a whole call. So it works over any link.
+    """
+
+    _limits_only_silence = True

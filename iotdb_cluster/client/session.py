@@ -94,6 +94,8 @@ class Session:
     All errors are `RequestError`s with the `code` of the interface.
     """
 
+    _limits_only_silence = False
+
     def __init__(
         self,
         nodes: Sequence[str | Address] | str,
@@ -118,7 +120,9 @@ class Session:
         if tls is not None:
             mode = "require" if tls else "off"
         self._account.tls = tls_for(addresses[0], mode, ca_file, cert_file, key_file) if addresses else None
-        self._logins = Logins(addresses, self._account, timeout_ms, direct=direct)
+        self._logins = Logins(
+            addresses, self._account, timeout_ms, direct=direct, limits_only_silence=self._limits_only_silence
+        )
         self._rows = RowCalls(self._logins, repeatable=repeatable)
         self.warning: str | None = None
         """The warnings of the node, if any, about the last statement or batch: a line for each."""

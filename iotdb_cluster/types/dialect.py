@@ -10,6 +10,8 @@ WAIT_MAX = "wait_max_ms"
 """The key by which our client says how long an overloaded node may let a request wait."""
 NODE_FORMAT = "newest_format"
 """With this key, our client asks for the newest format that the node reads. Nodes before format 8 do not answer it."""
+PROGRESS_NOTES = "progress_notes"
+"""With this key, our client says that empty frames may come before a response, while its request advances."""
 DIALECT_VARIABLE = "IOTDB_DIALECT"
 
 

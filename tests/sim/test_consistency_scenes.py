@@ -64,15 +64,15 @@ def test_after_a_start_a_weak_read_needs_a_leader():
 
 
 @pytest.mark.parametrize(
-    "statement",
+    ("statement", "device", "count"),
     [
-        "DELETE TIMESERIES root.raw.d.*",
-        "DELETE FROM root.raw.**.s",
-        "SELECT s INTO root.raw.copy(s) FROM root.raw.d",
-        "EXPLAIN CHANGES SELECT s INTO root.raw.copy(s) FROM root.raw.d",
+        ("DELETE TIMESERIES root.raw.d.**", "d.motor", 0),
+        ("DELETE FROM root.raw.**.s", "d.motor", 0),
+        ("SELECT s INTO root.raw.copy(s) FROM root.raw.d", "copy", 11),
+        ("EXPLAIN CHANGES SELECT s INTO root.raw.copy(s) FROM root.raw.d", None, 11),
     ],
 )
-def test_a_change_never_relies_on_a_replica_that_lags(statement):
+def test_a_change_never_relies_on_a_replica_that_lags(statement, device, count):
     """The replica hears its leader, and could pass a plan on. But it applies nothing, because its disk is full."""
     scene = QueryScene(3, read_consistency="weak", disk_reserve_mb=16, query_timeout_ms=2_000)
     scene.write("d", [OLD])
@@ -86,5 +86,9 @@ def test_a_change_never_relies_on_a_replica_that_lags(statement):
         scene.run_ms(500)
     assert [] == scene.attempt("SELECT s FROM root.raw.d.motor", late).times.tolist()
 
-    assert isinstance(scene.attempt(statement, late), RequestError)
-    assert 8 == len(scene.attempt("SELECT s FROM root.raw.d.motor", scene.leader(group)))
+    outcome = scene.attempt(statement, late)
+    assert not isinstance(outcome, RequestError), "the leader answers its reads"
+    if device is None:
+        assert [count] == outcome.columns[1].values.tolist()
+    else:
+        assert count == len(scene.attempt(f"SELECT s FROM root.raw.{device}", scene.leader(group)))

@@ -4,7 +4,7 @@ import pytest
 
 from iotdb_cluster.client.admin.health.checks import find_problems
 from iotdb_cluster.client.admin.health.survey import Survey
-from iotdb_cluster.cluster.controllers.leaders import disk_judge
+from iotdb_cluster.cluster.controllers.leaders import pause
 from iotdb_cluster.storage.logstore.trial import TRIAL_FILE
 from iotdb_cluster.types.formats import Feature
 from iotdb_cluster.types.identity import address_text
@@ -110,24 +110,24 @@ def test_a_single_stall_is_no_slow_disk():
         scene.run_ms(1_000)
         assert warning_about(scene.victim) not in problems(scene)
     traffic.end()
-    scene.until(lambda: bool(scene.led_by(scene.victim)), disk_judge.STALL_CALM_MS)
+    scene.until(lambda: bool(scene.led_by(scene.victim)), pause.FIRST_PAUSE_MS)
 
 
 # ---- getting groups back ----
 
 
 @long
-def test_groups_return_minutes_after_the_disk_is_well_and_later_after_a_relapse():
+def test_groups_return_a_while_after_the_disk_is_well_and_later_after_a_relapse():
     """The first trouble lasts longer than the wait, and no client writes for most of it."""
     scene = SlowDiskScene().begin()
-    for hold_ms, idle_ms in ((disk_judge.FIRST_HOLD_MS, 240_000), (2 * disk_judge.FIRST_HOLD_MS, 0)):
+    for hold_ms, idle_ms in ((pause.FIRST_PAUSE_MS, 90_000), (pause.GROWTH * pause.FIRST_PAUSE_MS, 0)):
         play_slow_disk(scene)
         terms = scene.terms()
         scene.run_ms(idle_ms)
         scene.victim.slow_disk(1)
         scene.run_ms(hold_ms - 5_000)
         assert (terms, [warning_about(scene.victim)]) == (scene.terms(), problems(scene))
-        scene.run_ms(30_000)
+        scene.run_ms(40_000)
         assert ([scene.victim.node.context.me.identifier], []) == (scene.led_by(scene.victim), problems(scene))
     scene.restart_cold()
     assert not any(node.disk.exists(TRIAL_FILE) for node in scene.nodes), "a start removes it"
@@ -195,7 +195,7 @@ def test_a_slow_disk_does_not_become_well_because_another_node_dies():
     scene.crash(dying)
     scene.run_ms(10_000)
     assert all(scene.write_via(survivor, path).fate is Fate.ACKED for path in scene.space.databases)
-    scene.run_ms(disk_judge.FIRST_HOLD_MS + 20_000)
+    scene.run_ms(pause.GROWTH * pause.FIRST_PAUSE_MS + 20_000)
     assert ([], True) == (scene.led_by(scene.victim), warning_about(scene.victim) in problems(scene))
     scene.heal_everything()
     scene.check_everything()

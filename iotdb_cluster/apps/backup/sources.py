@@ -26,7 +26,7 @@ Work = Callable[[OfferedPart], None]
 
 CALL_TIMEOUT_MS = 60_000
 READ_TIMEOUT_MS = 10_000
-"""After that time, another replica is asked."""
+"""After that time without progress, another replica is asked."""
 ATTEMPTS = 8
 """How often a part is offered again, because a node failed or its slot moved."""
 
@@ -58,10 +58,11 @@ class ClusterCalls:
     """Implements `Calls`. After the first call, it also uses the nodes that were not named."""
 
     def __init__(self, addresses: Sequence[tuple[str, int]], account: Account) -> None:
-        self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False)
+        self.logins = Logins(addresses, account, CALL_TIMEOUT_MS, direct=False, limits_only_silence=True)
         others = map(parse_address, self.call("backupCatalog").nodes)
         self.close()
-        self.logins = Logins(list(dict.fromkeys([*addresses, *others])), account, CALL_TIMEOUT_MS, direct=True)
+        nodes = list(dict.fromkeys([*addresses, *others]))
+        self.logins = Logins(nodes, account, CALL_TIMEOUT_MS, direct=True, limits_only_silence=True)
 
     def call(self, method: str, *arguments: Any, timeout_ms: int = CALL_TIMEOUT_MS) -> Any:
         def attempt(login: Login, left_ms: int) -> Any:

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from iotdb_cluster.client.connections.failover import Address
-from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import FETCH_ROWS, MAY_WRITE, first_words
 from iotdb_cluster.errors import Busy, ClusterError, RequestError, StatusCode
@@ -65,7 +65,7 @@ class Departure:
                 self._reader.cancel()
 
 
-class PooledSession(InternalSession):
+class PooledSession(TransferSession):
     created_at_s = logged_in_at_s = used_at_s = 0.0
     client: str | None = None
     """The address that the node knows for this session; None if it may be that of any earlier request."""

@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 
 from iotdb_cluster.apps.mqtt.values import Point
-from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.client.tables.blocks import TableBlock
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.types.block import Block, BlockColumn
@@ -15,7 +15,7 @@ from iotdb_cluster.types.block import Block, BlockColumn
 _WORD = b"gap"
 
 
-class SubscriberSession(InternalSession):
+class SubscriberSession(TransferSession):
     """It lists its refused writes itself, because most values that the cluster refuses get another series."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:

@@ -3,6 +3,7 @@
 import random
 import time
 from collections.abc import Callable, Iterable, Sequence
+from math import inf
 from typing import Generic, Protocol, TypeVar
 
 from iotdb_cluster.client.connections.statuses import had_no_effect, is_over_time_limit, typed
@@ -39,6 +40,10 @@ Address = tuple[str, int]
 
 
 class Connection(Protocol):
+    @property
+    def progressed_at_s(self) -> float:
+        """When a call last made progress."""
+
     def allow_progress_until(self, latest_s: float) -> None:
         """Let a call outlast its timeout while its bytes move, up to this time."""
 
@@ -70,6 +75,9 @@ class Failover(Generic[C]):
     """Keeps a connection to one of several nodes. If it fails, the next node is used. For one thread at a time.
 
     `connect(address, timeout_ms)` opens a connection.
+
+    A user's `timeout_ms` limits a whole call with its retries. Our own programs choose the size of their calls, and
+    cannot know the link. So with `limits_only_silence`, a call goes on for as long as it makes progress.
     """
 
     def __init__(
@@ -78,6 +86,7 @@ class Failover(Generic[C]):
         connect: Callable[[Address, int], C],
         timeout_ms: int,
         *,
+        limits_only_silence: bool = False,
         now_s: Callable[[], float] = time.monotonic,
         pause: Callable[[float], None] = time.sleep,
     ) -> None:
@@ -86,6 +95,9 @@ class Failover(Generic[C]):
         self._addresses = tuple(addresses)
         self._connect = connect
         self._timeout_ms = timeout_ms
+        self._limits_only_silence = limits_only_silence
+        self._progressed_at_s = -inf
+        """When the last attempt made progress. Known only with `limits_only_silence`."""
         self._now_s = now_s
         self._pause = pause
         self._jitter = random.Random()
@@ -125,7 +137,9 @@ class Failover(Generic[C]):
         in which a node was silent, the nodes get twice the time.
         """
         begun_s = self._now_s()
-        ends_at_s = begun_s + (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000
+        timeout_s = (self._timeout_ms if timeout_ms is None else timeout_ms) / 1000
+        ends_at_s = begun_s + timeout_s
+        may_prolong = self._limits_only_silence
         failures = silent_rounds = 0
         has_met_silence = False
         slow_at: set[Address] = set()
@@ -138,6 +152,10 @@ class Failover(Generic[C]):
             try:
                 return self._attempt(attempt, connect_ms, attempt_ms, ends_at_s)
             except RequestError as error:
+                if may_prolong and self._progressed_at_s >= asked_at_s:
+                    # Only once, because the retries send the same bytes again.
+                    may_prolong = False
+                    ends_at_s = self._progressed_at_s + timeout_s
                 may_help = repeatable and not is_over_time_limit(error)
                 may_repeat = may_help if isinstance(error, OutcomeUnknown) else had_no_effect(error)
                 failures += 1
@@ -183,14 +201,22 @@ class Failover(Generic[C]):
             if self._connection is None:
                 self._connection = self._connect(self.address, connect_ms)
                 self._has_met_one = True
-            self._connection.allow_progress_until(ends_at_s)
-            return attempt(self._connection, attempt_ms)
+            return self._attempt_at(self._connection, attempt, attempt_ms, ends_at_s)
         except RemoteError as error:
             self._choose_next(typed(error))
             raise typed(error) from error
         except RequestError as error:
             self._choose_next(error)
             raise
+
+    def _attempt_at(self, connection: C, attempt: Callable[[C, int], T], attempt_ms: int, ends_at_s: float) -> T:
+        if not self._limits_only_silence:
+            connection.allow_progress_until(ends_at_s)
+            return attempt(connection, attempt_ms)
+        try:
+            return attempt(connection, attempt_ms)
+        finally:
+            self._progressed_at_s = connection.progressed_at_s
 
     def _choose_next(self, error: RequestError) -> None:
         """Choose the node for the next attempt: the same one after a lost login, the next one if it cannot serve."""

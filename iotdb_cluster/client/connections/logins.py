@@ -13,7 +13,7 @@ from iotdb_cluster.errors import ClusterError, MalformedInput, OutcomeUnknown, R
 from iotdb_cluster.protocol.rpc.caller import ThriftClient, liveness_at
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.tls import Tls
-from iotdb_cluster.types.dialect import NODE_FORMAT, NOT_CHOSEN, SQL, WAIT_MAX, SqlDialect
+from iotdb_cluster.types.dialect import NODE_FORMAT, NOT_CHOSEN, PROGRESS_NOTES, SQL, WAIT_MAX, SqlDialect
 from iotdb_cluster.types.formats import FORMAT_1
 from iotdb_cluster.types.identity import address_text
 from iotdb_cluster.types.precision import Precision
@@ -58,6 +58,10 @@ class Login:
     node_format: int = FORMAT_1
     """The node reads the requests of this format, even while its cluster has an earlier one."""
 
+    @property
+    def progressed_at_s(self) -> float:
+        return self.client.progressed_at_s
+
     def allow_progress_until(self, latest_s: float) -> None:
         self.client.allow_progress_until(latest_s)
 
@@ -73,12 +77,21 @@ class Logins:
     used by another thread.
     """
 
-    def __init__(self, addresses: Sequence[Address], account: Account, timeout_ms: int, *, direct: bool) -> None:
+    def __init__(
+        self,
+        addresses: Sequence[Address],
+        account: Account,
+        timeout_ms: int,
+        *,
+        direct: bool,
+        limits_only_silence: bool = False,
+    ) -> None:
         self._addresses = addresses
         self._account = account
         self._timeout_ms = timeout_ms
         self.is_direct = direct
-        self._any = Failover(addresses, self._log_in, timeout_ms)
+        self._limits_only_silence = limits_only_silence
+        self._any = Failover(addresses, self._log_in, timeout_ms, limits_only_silence=limits_only_silence)
         self._for_reports = Failover(addresses, self._log_in, min(timeout_ms, LAYOUT_TIMEOUT_MS))
         """A timeout ends a login with its open queries, so reports have their own."""
         self._finder = RouteFinder(addresses, self._ask_layout, self._ask_node)
@@ -158,7 +171,12 @@ class Logins:
             return self._any
         if leader not in self._by_leader:
             others = [address for address in self._addresses if address != leader]
-            self._by_leader[leader] = Failover([leader, *others], self._log_in_for_leader, self._timeout_ms)
+            self._by_leader[leader] = Failover(
+                [leader, *others],
+                self._log_in_for_leader,
+                self._timeout_ms,
+                limits_only_silence=self._limits_only_silence,
+            )
         if self._by_leader[leader].address != leader:
             self._finder.note_miss()
         return self._by_leader[leader]
@@ -201,6 +219,7 @@ class Logins:
                     SQL: account.dialect.on_wire if account.dialect else NOT_CHOSEN,
                     WAIT_MAX: f"{self._timeout_ms * OVERLOAD_WAIT_SHARE:.0f}",
                     NODE_FORMAT: "",
+                    PROGRESS_NOTES: "",
                     **account.configuration,
                 },
             )

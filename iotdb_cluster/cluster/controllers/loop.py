@@ -1,5 +1,7 @@
 """The control loop of a node: it calls the other controllers in order (docs/internals/life-cycle.md)."""
 
+from functools import partial
+
 import structlog
 
 from iotdb_cluster.cluster.controllers.cluster_format import raise_format
@@ -9,7 +11,7 @@ from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
 from iotdb_cluster.cluster.controllers.leaders.stopping import StopController
 from iotdb_cluster.cluster.controllers.members.membership import next_group_membership, next_meta_membership
 from iotdb_cluster.cluster.controllers.members.replicas import ReplicaController
-from iotdb_cluster.cluster.controllers.moves.controller import MoveController
+from iotdb_cluster.cluster.controllers.moves.controller import MoveController, copied_bytes
 from iotdb_cluster.cluster.controllers.moves.copies import CopyController
 from iotdb_cluster.cluster.controllers.moves.move_files import MoveSettings
 from iotdb_cluster.cluster.controllers.moves.sizes import changed_sizes
@@ -71,7 +73,7 @@ class ControlLoop:
         self._contact_ms = settings.election_timeout_max_ms
         self._first_password = FirstPassword(context)
         self._reports = MetaReports(context, cluster, settings.election_timeout_max_ms)
-        self.reachability = Reachability(context, series_room)
+        self.reachability = Reachability(context, series_room, partial(copied_bytes, copies))
         self._leadership = LeadershipController(context, cluster, self.reachability, self._members)
         self._moves = MoveController(context, copies, self._reports, self.reachability, moves)
         self.purges = PurgeController(context, cluster, groups)

@@ -194,7 +194,8 @@ class MetaGroupMember(RaftMember):
         def done(error: Exception | None) -> None:
             self.context.runtime.post(self.group, SnapshotSent(to.identifier, last, error is None))
 
-        self.context.peers.send_snapshot(to, self.group, data, done)
+        on_progress = self.transfer_watch(to.identifier, is_snapshot=True)
+        self.context.peers.send_snapshot(to, self.group, data, done, on_progress)
 
     async def receive_snapshot(self, data: bytes) -> None:
         """Install a snapshot if it is newer than the commit index here. Returns when it is durable."""

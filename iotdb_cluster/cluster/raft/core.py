@@ -87,6 +87,7 @@ class Raft(RaftView):
         self._watch = LeaderWatch(now_ms)
         self._follower = Follower(self._state)
         self._leadership: Leadership | None = None
+        self._failed_terms = 0
         self._ballot: Ballot | None = None
         self._offer: Offer | None = None
         self._cold_start: ColdStart | None = None
@@ -240,6 +241,7 @@ class Raft(RaftView):
     def _become_follower(self, leader: NodeId | None) -> None:
         state = self._state
         if self._leadership is not None:
+            self._failed_terms += not self._leadership.transfer.is_under_way
             self._leadership.end()
             self._leadership = None
             self._watch.heard(state.now_ms)

@@ -24,6 +24,7 @@ class RaftView:
     _watch: LeaderWatch
     _follower: Follower
     _leadership: Leadership | None
+    _failed_terms: int
     _offer: Offer | None
     _cold_start: ColdStart | None
     _election_deadline_ms: int
@@ -140,6 +141,11 @@ class RaftView:
         if leadership is None or leadership.progress:
             return False
         return leadership.has_committed_own_term and state.log.membership_index <= state.commit_index
+
+    @property
+    def failed_terms(self) -> int:
+        """How often this member has stepped down or was deposed, other than by a hand-over."""
+        return self._failed_terms
 
     @property
     def is_handing_over(self) -> bool:

@@ -56,7 +56,7 @@ class Context:
     is_closing: bool = False
     """True in the last moments of a stop. No call looks for a leader any more."""
     slow_nodes: frozenset[NodeId] = frozenset()
-    """The nodes that reads avoid: those that have found their disks slow, and this one for a while after a stall."""
+    """The nodes that reads avoid: those that have found their disks slow, or their links bad."""
     is_disk_overstated: bool = False
     """True while the file system grants less space than it reports as free, as under a quota."""
     may_expiry_wait: bool = False
@@ -68,4 +68,4 @@ class Context:
         return self.runtime.sync_times.running_ms >= self.settings.election_timeout_max_ms
 
     def write_deadline(self) -> Deadline:
-        return Deadline.after(self.clock, self.settings.write_deadline_ms)
+        return Deadline.after_silence(self.clock, self.settings.write_deadline_ms)

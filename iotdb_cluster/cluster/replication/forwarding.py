@@ -6,12 +6,13 @@ plan at once. When the answer arrives, one of the waiting callers sends all wait
 
 import threading
 from dataclasses import dataclass, field
+from functools import partial
 
-from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.clock import Clock, Deadline, RequestProgress
 from iotdb_cluster.cluster.replication.peers import Peers
 from iotdb_cluster.cluster.replication.waiting import NotLeader, Outcome, node_stops
 from iotdb_cluster.errors import Busy, NoLeader, OutcomeUnknown, RequestError, Unreachable
-from iotdb_cluster.pending import Pending
+from iotdb_cluster.pending import Pending, while_advancing
 from iotdb_cluster.types.identity import GroupId, Node, NodeId
 
 SMALL_BYTES = 16_384
@@ -40,6 +41,8 @@ class PlanForwarder:
         self._guard = threading.Lock()
         # The callers that wait for the next call, by leader and group. A key exists while a call is in flight or due.
         self._waiting: dict[tuple[NodeId, GroupId], list[_Caller]] = {}
+        self._senders: dict[tuple[NodeId, GroupId], RequestProgress] = {}
+        """The progress of each call in flight. It is also that of the callers that share the call or wait for it."""
         self._is_closed = False
 
     def close(self) -> None:
@@ -68,7 +71,9 @@ class PlanForwarder:
                 waiting.append(mine)
         if waiting is not None:
             try:
-                answer = await mine.answer.within(deadline)
+                late = f"{to} has not answered in time; the plan may still take effect"
+                advanced_at_ms = partial(self._advanced_at_ms, target)
+                answer = await while_advancing(mine.answer, advanced_at_ms, self._clock, deadline, late)
             except OutcomeUnknown:
                 if self._cancel(target, mine):
                     raise QueuedTooLong(f"earlier calls to {to} took too long: this one was not sent") from None
@@ -80,10 +85,15 @@ class PlanForwarder:
                 return answer[0]
         return await self._send(target, to, mine)
 
+    def _advanced_at_ms(self, target: tuple[NodeId, GroupId]) -> int | None:
+        progress = self._senders.get(target)
+        return None if progress is None else progress.at_ms
+
     async def _send(self, target: tuple[NodeId, GroupId], to: Node, mine: _Caller) -> Outcome:
         """Send all waiting plans in one call, and answer the other callers."""
         with self._guard:
             callers, self._waiting[target] = self._waiting[target], []
+            self._senders[target] = RequestProgress.current()
         failure: RequestError = OutcomeUnknown("the caller that sent this plan has ended")
         try:
             latest = max(each.deadline for each in callers)
@@ -95,6 +105,7 @@ class PlanForwarder:
             failure = error
             raise
         finally:
+            del self._senders[target]
             for caller in callers:
                 caller.answer.fail(_copy_of(failure))  # ignored if the caller was answered
             self._choose_next_sender(target)

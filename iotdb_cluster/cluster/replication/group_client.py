@@ -160,15 +160,18 @@ class GroupClient:
         hint: NodeId | None = None
         refusal: ClusterError | None = None
         rounds = 0
+        last_retry: Deadline | None = None
         while True:
             if self._context.is_closing:
                 raise node_stops()
             target = self._next_target(group, hint, asked)
+            if last_retry is None and (asked or target is None):
+                last_retry = deadline.fixed()
             # A call with hardly any time would fail, and its member would count as silent.
-            if target is None or (asked and deadline.left_ms(self._context.clock.now_ms()) <= RETRY_MS):
+            if target is None or (asked and (last_retry or deadline).left_ms(self._context.clock.now_ms()) <= RETRY_MS):
                 asked.clear()
                 hint = None
-                await self._pause_before_round(group, deadline, refusal, rounds)
+                await self._pause_before_round(group, last_retry or deadline, refusal, rounds)
                 rounds += 1
                 continue
             asked.add(target)
@@ -202,12 +205,14 @@ class GroupClient:
         Each attempt must look up the group again, because the slot may have moved.
         """
         purge_waits = 0
+        last_retry: Deadline | None = None
         while True:
             try:
                 return await attempt()
             except SlotMoving as moving:
                 now_ms = self._context.clock.now_ms()
-                left_ms = deadline.left_ms(now_ms)
+                last_retry = last_retry or deadline.fixed()
+                left_ms = last_retry.left_ms(now_ms)
                 if left_ms <= RETRY_MS:
                     raise type(moving)(f"{moving.message}; no retry succeeded in time; it had no effect") from moving
                 # A fence lasts only milliseconds, so its pauses never grow. A purge lasts as long as a group is down.

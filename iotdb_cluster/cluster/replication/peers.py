@@ -77,6 +77,9 @@ class Peers(Protocol):
     def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
         """Call both ports of a node. `on_done` gets its links, or None unless both answer."""
 
+    def probe_large(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[bool], None]) -> None:
+        """Send a probe that is larger than one packet. `on_done` gets whether it was answered."""
+
     async def propose(self, to: Node, group: GroupId, plans: Sequence[bytes], timeout_ms: int) -> list[Outcome]:
         """Ask a member to propose plans. It does not forward them.
 

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 import structlog
 
@@ -12,7 +12,7 @@ from iotdb_cluster.cluster.raft.core import Raft
 from iotdb_cluster.cluster.raft.events import Answered, BytesMoved, CallFailed, Event, ReadIndex, Received
 from iotdb_cluster.cluster.raft.messages import Answer, AppendRequest, Message
 from iotdb_cluster.cluster.replication.context import Context
-from iotdb_cluster.cluster.replication.peers import call_timeout_ms
+from iotdb_cluster.cluster.replication.peers import LARGE_APPEND_BYTES, call_timeout_ms
 from iotdb_cluster.cluster.replication.waiting import (
     NotLeader,
     Outcome,
@@ -24,7 +24,7 @@ from iotdb_cluster.cluster.replication.waiting import (
     refuse,
 )
 from iotdb_cluster.errors import OutcomeUnknown, RequestError, UnfitReplica
-from iotdb_cluster.pending import Pending, backoff_ms, pause
+from iotdb_cluster.pending import Pending, backoff_ms, pause, while_advancing
 from iotdb_cluster.types.entries import Entry, Payload
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.history import history_up_to
@@ -35,6 +35,15 @@ log = structlog.get_logger()
 NEVER_MS = 1 << 62
 RETRY_MS = 20
 """First pause before a read looks for the leader again. Later pauses are longer."""
+
+CATCH_UP_MS = 100
+"""A healthy follower applies the index of a read within this time. Otherwise the leader answers sooner."""
+
+
+class SlowAppend(NamedTuple):
+    answered_at_ms: int
+    size_bytes: int
+    took_ms: int
 
 
 class RaftMember(ABC):
@@ -62,6 +71,10 @@ class RaftMember(ABC):
         """When this member, as a leader, last found each peer regressed. It is replaced, so any thread may read it."""
         self.diverged_at_ms: Mapping[NodeId, int] = {}
         """The same for diverged peers. Both are kept for reports, because such a peer exits and cannot be asked."""
+        self.slow_appends: Mapping[NodeId, SlowAppend] = {}
+        """The last append to each peer that took longer than a small one may. For reports, from any thread."""
+        self._late_index: LogIndex = 0
+        """The last index for which a read has waited in vain."""
         self._leads_alone = False
         self._log = log.bind(group="meta" if group == META_GROUP else group)
         self._note_history(raft.log.snapshot.index)  # the start may have shortened the log
@@ -253,17 +266,31 @@ class RaftMember(ABC):
             self.context.runtime.post(self.group, CallFailed(to, message))
             return
 
+        sent_at_ms = self.context.clock.now_ms()
+
         def done(answer: Answer | None) -> None:
+            if answer is not None and isinstance(message, AppendRequest):
+                self._note_speed(to, message, sent_at_ms)
             event = CallFailed(to, message) if answer is None else Answered(to, message, answer)
             self.context.runtime.post_late(self.group, event, lambda: self.raft.awaits(event))
 
         on_progress = self.transfer_watch(to) if isinstance(message, AppendRequest) else None
         self.context.peers.send_message(node, self.group, message, done, on_progress)
 
-    def transfer_watch(self, to: NodeId) -> OnProgress:
+    def _note_speed(self, to: NodeId, request: AppendRequest, sent_at_ms: int) -> None:
+        now_ms = self.context.clock.now_ms()
+        took_ms = now_ms - sent_at_ms
+        if took_ms <= self.context.settings.raft_call_timeout_ms:
+            return
+        size_bytes = sum([len(entry.body) for entry in request.entries])
+        if size_bytes > LARGE_APPEND_BYTES:
+            self.slow_appends = {**self.slow_appends, to: SlowAppend(now_ms, size_bytes, took_ms)}
+
+    def transfer_watch(self, to: NodeId, *, is_snapshot: bool = False) -> OnProgress:
         """For a call by which this leader sends entries or a snapshot.
 
-        It tells the core that the bytes move. It ends the call with the term, because the link is needed for the next.
+        It tells the core that the bytes move. It ends an append with its term, because the next leader needs the link.
+        A snapshot is valid in any term.
         """
         term = self.raft.term
         clock, interval_ms = self.context.clock, self.context.settings.heartbeat_interval_ms
@@ -275,7 +302,7 @@ class RaftMember(ABC):
                 return True
             tell_at_ms = clock.now_ms() + interval_ms
             self.context.runtime.post_late(self.group, BytesMoved(to, term, moved_bytes), lambda: False)
-            return self.raft.term == term and not self.is_closed
+            return is_snapshot or (self.raft.term == term and not self.is_closed)
 
         return on_progress
 
@@ -309,9 +336,15 @@ class RaftMember(ABC):
         self.context.runtime.propose(self.group, proposal)
         return await self.outcomes_of(proposal, deadline)
 
-    @staticmethod
-    async def outcomes_of(proposal: Proposal, deadline: Deadline) -> list[Outcome]:
-        return await proposal.pending.within(deadline, OutcomeUnknown("not applied in time; it may still take effect"))
+    async def outcomes_of(self, proposal: Proposal, deadline: Deadline) -> list[Outcome]:
+        """Wait for a proposal. It makes progress while the entries up to its own move to a quorum, in this term."""
+        raft, term = self.raft, self.raft.term
+
+        def advanced_at_ms() -> int | None:
+            return raft.advanced_at_ms if raft.term == term else None
+
+        late = "not applied in time; it may still take effect"
+        return await while_advancing(proposal.pending, advanced_at_ms, self.context.clock, deadline, late)
 
     async def read_index(self, deadline: Deadline) -> LogIndex:
         """The index that a local read must wait for to be linearizable. Asks the leader if necessary."""
@@ -335,12 +368,43 @@ class RaftMember(ABC):
             await self._pause_before_retry(attempt, deadline)
             attempt += 1
 
+    async def index_to_read(self, deadline: Deadline, consistency: str | None) -> LogIndex:
+        """The entry that a read must see: `strong` is linearizable, `mid` lags a little, `weak` may lag."""
+        level = consistency or self.context.settings.read_consistency
+        if not self.raft.has_heard_leader:
+            # It has not heard from a leader since its start, so it may be behind by any number of entries.
+            level = "strong"
+        if level == "weak":
+            return 0
+        if level == "mid":
+            # Under load, a follower receives entries long before it hears that they are committed.
+            lag = max(self.raft.known_commit_index, self.raft.last_id.index) - self.applied.index
+            if lag <= self.context.settings.mid_lag_max_entries:
+                return 0
+        return await self.read_index(deadline)
+
     async def wait_applied(self, index: LogIndex, deadline: Deadline) -> None:
         if self.applied.index >= index:
             return
         pending: Pending[LogIndex] = Pending()
         self.context.runtime.call_soon(lambda: self._await_applied(index, pending))
         await pending.within(deadline, OutcomeUnknown(f"entry {index} was not applied here in time"))
+
+    async def applies_soon(self, index: LogIndex, deadline: Deadline) -> bool:
+        """Wait a moment for `index`. False if this member is behind, whether a disk, a link or a copy is the reason.
+
+        Until it has reached the index of such a read, later reads do not wait at all.
+        """
+        if self.applied.index >= index:
+            return True
+        if self.applied.index < self._late_index:
+            return False
+        try:
+            await self.wait_applied(index, min(deadline, Deadline.after(self.context.clock, CATCH_UP_MS)))
+        except OutcomeUnknown:
+            self._late_index = index
+            return False
+        return True
 
     def _await_applied(self, index: LogIndex, pending: Pending[LogIndex]) -> None:
         if self.is_closed:

@@ -52,6 +52,7 @@ class Channel:
         "is_alive",
         "name",
         "on_progress",
+        "progressed_at_s",
     )
 
     def __init__(
@@ -65,6 +66,7 @@ class Channel:
         self.name = address_text(address)
         self.is_alive = is_alive
         self.on_progress: OnProgress | None = None
+        self.progressed_at_s = -inf
         self._moved_bytes = 0
         self._latest_s = inf
         self._frame_max_bytes = frame_max_bytes
@@ -187,6 +189,7 @@ class Channel:
 
     def _note_progress(self, new_bytes: int) -> bool:
         self._moved_bytes += new_bytes
+        self.progressed_at_s = time.monotonic()
         return self.on_progress is None or self.on_progress(self._moved_bytes)
 
     def _beginning(self, patience: Patience) -> bytes:

@@ -21,7 +21,7 @@ from iotdb_cluster.server.requests.writes import Writes
 from iotdb_cluster.sql.rules import rules_at_login
 from iotdb_cluster.types.block import database_runs
 from iotdb_cluster.types.dates.time_zones import normalised
-from iotdb_cluster.types.dialect import SQL, WAIT_MAX, ClientProtocol
+from iotdb_cluster.types.dialect import PROGRESS_NOTES, SQL, WAIT_MAX, ClientProtocol
 from iotdb_cluster.types.identity import GroupId, host_of
 from iotdb_cluster.types.processes.gateway_proof import forwarded_address
 from iotdb_cluster.types.status.refused_writes import REPORTS_REFUSALS
@@ -68,6 +68,7 @@ class Clients:
         session.password = password or ""
         session.has_current_password = lambda: self._logins.is_current(login, session.password)
         session.reports_refusals = REPORTS_REFUSALS in configuration
+        caller.reads_progress_notes = PROGRESS_NOTES in configuration
         wait_ms = configuration.get(WAIT_MAX, "")
         if _MILLISECONDS.fullmatch(wait_ms) and (ticket := self.node.context.admission.ticket):
             ticket.wait_max_s = int(wait_ms) / 1000

@@ -43,6 +43,7 @@ class Caller(Protocol):
 
     name: str
     """The address and the port of the client."""
+    reads_progress_notes: bool
 
     def add_close_callback(self, callback: Callable[[Any], None]) -> None:
         """Call back when it ends."""

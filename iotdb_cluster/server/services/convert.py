@@ -257,6 +257,7 @@ def links_struct(links: Links) -> structs.Links:
         reluctance=int(links.reluctance) or None,
         disk_speed=None if links.disk_speed is None else _disk_speed_struct(links.disk_speed),
         spare_series_bytes=links.spare_series_bytes,
+        is_copying=links.is_copying or None,
     )
 
 
@@ -270,4 +271,13 @@ def links_of(links: structs.Links) -> Links:
     reluctance = next((each for each in Reluctance if each == (links.reluctance or 0)), max(Reluctance))
     told = links.disk_speed
     speed = None if told is None else DiskSpeed(told.usual_ms, told.stall_ms, told.is_in_doubt)
-    return Links(answering, silent, links.should_lead, links.spare_mb, reluctance, speed, links.spare_series_bytes)
+    return Links(
+        answering,
+        silent,
+        links.should_lead,
+        links.spare_mb,
+        reluctance,
+        speed,
+        links.spare_series_bytes,
+        bool(links.is_copying),
+    )

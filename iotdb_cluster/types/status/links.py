@@ -5,6 +5,9 @@ from enum import IntEnum
 
 from iotdb_cluster.types.identity import NodeId
 
+LARGE_PROBE_BYTES = 1_600
+"""More than one packet of Ethernet holds."""
+
 
 class Reluctance(IntEnum):
     """Why a node should leave the leading to others. A group prefers the member with the lowest value."""
@@ -12,6 +15,7 @@ class Reluctance(IntEnum):
     NONE = 0
     AVOIDS_LEADING = 1
     SLOW_DISK = 2
+    BAD_LINK = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,3 +45,5 @@ class Links:
     """None before `Feature.RELUCTANT_NODES`."""
     spare_series_bytes: int | None = None
     """The memory that it has left for series; negative above its limit. None before `Feature.SERIES_ROOM`."""
+    is_copying: bool = False
+    """Files of a move have arrived there in its last round. False before `Feature.LINK_PROBES`."""

@@ -200,6 +200,18 @@ class DiskReport:
 
 
 @dataclass(frozen=True, slots=True)
+class LinkReport:
+    """What a node has measured on its link to another one. 0 stands for no measurement."""
+
+    round_trip_ms: int = 0
+    lost_large_probes: int = 0
+    """So many probes that fill a packet were lost in a row, while small ones passed."""
+    append_bytes: int = 0
+    append_ms: int = 0
+    """The size and the time of an append that has lately been slow."""
+
+
+@dataclass(frozen=True, slots=True)
 class ForeignCaller:
     """A node of another cluster that knows the secret, and calls the address of the reporting node as its member."""
 
@@ -357,6 +369,8 @@ class Report:
     """The setting `election_timeout_max_ms`; 0 before 0.4."""
     cut_off_from: tuple[NodeId, ...] = ()
     """The nodes that run, but cannot call this one or cannot be called by it."""
+    links: dict[NodeId, LinkReport] = field(default_factory=dict)
+    """By the node at the other end."""
     damaged_groups: tuple[NodeId, ...] = ()
     """The data groups with a damaged file on this node. File names are left out: they reveal the names of databases."""
     start_files: tuple[StartFileReport, ...] = ()

@@ -14,6 +14,7 @@ from iotdb_cluster.types.status.report import (
     CERTIFICATE_DAYS,
     DatabaseReport,
     ForeignCaller,
+    LinkReport,
     MoveReport,
     ProcessReport,
     QueryReport,
@@ -67,6 +68,32 @@ def test_an_idle_cluster_has_no_problem_and_needs_no_second_survey():
     for second in (0, 3_600):
         assert () == find_problems(watch.note(Survey([healthy(1), healthy(2), healthy(3)]), second))
         assert not watch.has_doubts
+
+
+# -- links
+
+
+def test_a_node_behind_a_link_that_drops_large_packets_is_not_taken_for_lost():
+    links = {3: LinkReport(round_trip_ms=1, lost_large_probes=12)}
+    found = problems(healthy(1, links=links), healthy(2, links=links))
+    assert_only(found, "link_drops_packets", THIRD, "127.0.0.1:9001, 127.0.0.1:9002", "12 probes", "MTU")
+    assert "replace" not in found[0].message
+
+
+@pytest.mark.parametrize(
+    ("link", "words"),
+    [
+        (LinkReport(round_trip_ms=150, append_bytes=32_000_000, append_ms=6_000), None),
+        (LinkReport(round_trip_ms=200), "a round trip takes 200 ms"),
+        (LinkReport(append_bytes=500_000, append_ms=4_000), "0.5 MB of log took 4.0 s, which is 1 Mbit/s"),
+    ],
+)
+def test_a_slow_link_is_named_with_its_measurement(link, words):
+    reports = [healthy(number, election_timeout_ms=1_500, links={3: link}) for number in (1, 2, 3)]
+    if words is None:
+        assert () == problems(*reports)
+    else:
+        assert_only(problems(*reports), "link_slow", THIRD, words)
 
 
 # -- nodes

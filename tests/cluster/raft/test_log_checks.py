@@ -134,3 +134,37 @@ def test_only_the_last_terms_are_sent() -> None:
 def test_a_malformed_history_is_refused(data: bytes) -> None:
     with pytest.raises(MalformedInput):
         decode_history(data)
+
+
+def with_uncommitted_entry() -> Group:
+    """As `checked_group`; 3 also has the entry 5, and does not know whether it is committed."""
+    group = checked_group()
+    assert Verdict.AGREE is group.receive(3, AppendRequest(1, EntryId(1, 4), (entry(1, 5),))).verdict
+    return group
+
+
+@pytest.mark.parametrize(
+    ("term", "other", "verdict"),
+    [
+        pytest.param(2, entry(2, 5), Verdict.AGREE, id="the first uncommitted entry is replaced"),
+        pytest.param(2, entry(2, 4), Verdict.DIVERGED, id="the last committed entry is not"),
+        pytest.param(2, entry(1, 5, "other"), Verdict.DIVERGED, id="an earlier term has two versions of an entry"),
+        pytest.param(1, entry(1, 5, "other"), Verdict.WRITTEN_TWICE, id="this term has two versions of an entry"),
+        pytest.param(1, entry(1, 5), Verdict.AGREE, id="the same entry comes again"),
+    ],
+)
+def test_an_append_that_overlaps_the_log(term: int, other, verdict: Verdict) -> None:
+    group = with_uncommitted_entry()
+    before = group[3].log.entries(4, 5)
+    assert verdict is group.receive(3, AppendRequest(term, EntryId(1, other.index - 1), (other,))).verdict
+    assert ((before[0], other) if verdict is Verdict.AGREE else tuple(before)) == tuple(group[3].log.entries(4, 5))
+
+
+def test_a_difference_after_equal_entries_counts_and_is_remembered_for_the_next_check() -> None:
+    group = with_uncommitted_entry()
+    entries = (*group[3].log.entries(4, 4), entry(1, 5, "other"))
+    assert Verdict.DIVERGED is group.receive(3, AppendRequest(2, EntryId(1, 3), entries)).verdict
+    assert Verdict.DIVERGED is group.receive(3, notice(group, term=2)).verdict
+    told = Heartbeat(2, NodeId(1), 0, check=LogCheck(NodeId(3), group[1].log.history, 0, has_diverged=True))
+    with pytest.raises(EntriesContradicted):
+        group.receive(3, told)

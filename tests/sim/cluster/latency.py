@@ -6,7 +6,7 @@ from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
 from iotdb_cluster.cluster.controllers.leaders import disk_judge
-from iotdb_cluster.cluster.controllers.leaders.reachability import CALM_ROUNDS, ROUND_MS
+from iotdb_cluster.cluster.controllers.leaders.reachability import ROUND_MS
 from iotdb_cluster.types.formats import Feature, supports
 from tests.sim.cluster.minority import is_cut, is_running
 from tests.sim.cluster.node import SimNode
@@ -101,7 +101,7 @@ class Traffic:
 def has_far_slower_disk(node: SimNode) -> bool:
     """True if the disk is the node's only fault, and even its fastest syncs count as slow, or it stalls."""
     is_slow = node.sync_us * node.disk_factor // 2 > disk_judge.SLOW_MS * MS or node.stalls is not None
-    return is_slow and is_running(node) and not is_cut(node) and node.place not in node.hardware.network.slow
+    return is_slow and is_running(node) and not is_cut(node) and not node.hardware.network.has_bad_link(node.place)
 
 
 def check_latency(world: "World") -> None:
@@ -119,7 +119,7 @@ def check_latency(world: "World") -> None:
     traffic = Traffic(world, [node for node in world.healthy if node.host in staying and not node.may_be_removed])
     round_ms = max(ROUND_MS, world.knobs.election_timeout_min_ms)
     span_ms = 3 * round_ms if slow.stalls is None else slow.stalls.period_ms
-    limit_ms = (CALM_ROUNDS + HAND_OVER_ROUNDS) * round_ms + (disk_judge.STALL_COUNT + 1) * span_ms
+    limit_ms = 2 * HAND_OVER_ROUNDS * round_ms + (disk_judge.STALL_COUNT + 1) * span_ms
     world.trace.note("world", "waits for quick calls beside", slow.place)
     world.run_until(lambda: traffic.objection(span_ms), limit_ms, f"37: the disk of {slow.place} sets the speed")
     traffic.end()

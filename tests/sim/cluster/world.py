@@ -11,6 +11,7 @@ from random import Random
 
 import structlog
 
+from iotdb_cluster.cluster.controllers.leaders.link_watch import LARGE_PROBE_ROUNDS
 from iotdb_cluster.cluster.controllers.leaders.reachability import ROUND_MS
 from iotdb_cluster.cluster.controllers.loop import IDLE_CHECK_MS
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
@@ -515,7 +516,7 @@ class World:
         # was removed and does not answer is told so a few times more.
         alive = sum(node.is_alive for node in self.nodes)
         rounds = beats * self.knobs.heartbeat_interval_ms // ROUND_MS + 1
-        probes = len(Port) * alive * (alive - 1) * rounds
+        probes = alive * (alive - 1) * (len(Port) * rounds + rounds // LARGE_PROBE_ROUNDS + 1)
         if carried > 2 * links * (beats + 2) + 2 * probes + 2 * len(self.nodes):
             self.violated(f"31: {carried} messages in {beats} heartbeats over {links} links without anything to do")
         for node in self.nodes:

@@ -21,7 +21,7 @@ from iotdb_cluster.apps.import_export.importer.importer import Progress, open_im
 from iotdb_cluster.apps.import_export.importer.layout import ImportOptions
 from iotdb_cluster.apps.import_export.importer.loader import load
 from iotdb_cluster.client.connections.cluster_secrets import tls_flags
-from iotdb_cluster.client.internal_session import InternalSession
+from iotdb_cluster.client.internal_session import TransferSession
 from iotdb_cluster.client.session import Session
 from iotdb_cluster.errors import ClusterError
 
@@ -33,7 +33,7 @@ PROGRESS_S = 0.1
 
 
 def _session_of(task: ImportTask) -> Session:
-    session = InternalSession(
+    session = TransferSession(
         task.nodes, task.user, task.password, timeout_ms=task.timeout_ms, time_zone=task.time_zone, dialect="2020"
     )
     session.set_login_options(forwarded=task.configuration)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from iotdb_cluster.client.admin.health.address_checks import refusal_by_peers
+from iotdb_cluster.client.admin.health.link_checks import has_dropping_link
 from iotdb_cluster.client.admin.health.lost_nodes import remedy_for_loss
 from iotdb_cluster.client.admin.health.problem import Finding, about_node, duration_text
 from iotdb_cluster.client.admin.health.survey import Survey
@@ -24,6 +25,8 @@ def silent(survey: Survey) -> Iterator[Finding]:
         # These have a kind of their own, because starting them again does not help.
         if _stranger_at(survey, node) or _other_cluster_at(survey, node) or _is_unfit(survey, node.identifier):
             continue
+        if has_dropping_link(survey, node.identifier):
+            continue  # It runs, but its report is larger than one packet.
         silent_ms = survey.silent_ms(node.identifier)
         heard = "" if silent_ms is None else f"; it last answered the leader {duration_text(silent_ms / 1000)} ago"
         yield about_node(node, f"does not respond{heard}. {_remedy_for_silence(survey, node)}.")
@@ -157,7 +160,7 @@ def format_conflict(survey: Survey) -> Iterator[Finding]:
 
 def partly_cut_off(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports.values():
-        if report.cut_off_from:
+        if report.cut_off_from and not has_dropping_link(survey, report.node.identifier):
             yield about_node(
                 report.node,
                 f"and {survey.addresses_of(report.cut_off_from)} cannot call each other, though they run. Repair the "

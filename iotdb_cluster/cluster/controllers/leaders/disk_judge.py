@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from statistics import median_low
 from typing import NamedTuple
 
+from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.replication.sync_times import Syncs
 from iotdb_cluster.types.status.links import DiskSpeed
 
@@ -27,8 +28,6 @@ STALL_WINDOW_MS = 10 * MINUTE_MS
 """A disk stalls again and again if `STALL_COUNT` syncs within this time take `STALL_MS`. A VM snapshot causes two."""
 STALL_PERIOD_MS = 5_000
 """All long syncs in one such period are one stall."""
-STALL_CALM_MS = MINUTE_MS
-"""After any stall, a node gets no group back for so long, because the next one may follow."""
 
 CONFIRMING_ROUNDS = 8
 """If all disks become slow together, the other nodes have said so within this time, even those that were idle."""
@@ -36,12 +35,6 @@ STALL_ROUNDS = 2 * CONFIRMING_ROUNDS
 """A stall counts against the disk for so many rounds."""
 DOUBT_MS = 15_000
 """One slow sync makes all nodes measure for so long. After a stall, they do so for `STALL_WINDOW_MS`."""
-
-FIRST_HOLD_MS = 3 * MINUTE_MS
-"""A slow disk must be well for so long before its node leads again. Each relapse doubles the time."""
-LONGEST_HOLD_MS = 32 * FIRST_HOLD_MS
-FORGIVEN_MS = 6 * 60 * MINUTE_MS
-"""After so long without trouble, a slow disk is no relapse. So the time does not grow with a nightly backup."""
 
 
 class Evidence(NamedTuple):
@@ -63,18 +56,20 @@ class Verdict(NamedTuple):
 
 
 class DiskJudge:
-    """It gets the syncs of each round of probes, and the speeds that the other nodes have reported."""
+    """It gets the syncs of each round of probes, and the speeds that the other nodes have reported.
 
-    def __init__(self) -> None:
+    A stall is a warning for the node's `pause`, and a slow disk is a failure. The verdict lasts as long as that pause.
+    """
+
+    def __init__(self, pause: LeadingPause) -> None:
+        self._pause = pause
         self._means: deque[tuple[int, int]] = deque(maxlen=USUAL_ROUNDS)
         """The time and the mean sync of the last rounds that had syncs."""
         self._longest_ms: dict[int, int] = {}
         """The longest sync of each period in the window of stalls, by the number of the period."""
         self._stall_rounds_left = 0
-        self._calm_at_ms = 0
         self._doubt_until_ms = 0
         self._bad_rounds = 0
-        self._last_verdict: Verdict | None = None
         self.verdict: Verdict | None = None
         """Set while the disk counts as slow. For any thread."""
 
@@ -86,7 +81,7 @@ class DiskJudge:
         is_stall = syncs.longest_ms >= STALL_MS
         self._stall_rounds_left = STALL_ROUNDS if is_stall else max(0, self._stall_rounds_left - 1)
         if is_stall:
-            self._calm_at_ms = now_ms + STALL_CALM_MS
+            self._pause.note_warning(now_ms)
         if syncs.longest_ms >= SLOW_MS and not is_trial:
             self._doubt_until_ms = max(self._doubt_until_ms, now_ms + (STALL_WINDOW_MS if is_stall else DOUBT_MS))
 
@@ -95,9 +90,6 @@ class DiskJudge:
         self._longest_ms = {each: ms for each, ms in self._longest_ms.items() if each >= oldest}
         if longest_ms * FAR_SLOWER >= STALL_MS:
             self._longest_ms[period] = max(longest_ms, self._longest_ms.get(period, 0))
-
-    def has_just_stalled(self, now_ms: int) -> bool:
-        return now_ms < self._calm_at_ms
 
     def speed(self, now_ms: int) -> DiskSpeed:
         """The figures for the other nodes. They turn bad earlier than those by which this node judges itself.
@@ -117,19 +109,17 @@ class DiskJudge:
         if self.verdict is None:
             self._bad_rounds = max(0, self._bad_rounds + (-1 if evidence is None else 1))
             if evidence is not None and self._bad_rounds >= CONFIRMING_ROUNDS:
-                self.verdict = Verdict(evidence, now_ms, self._next_hold_ms(now_ms))
+                self.verdict = self._verdict_on(evidence, now_ms)
                 self._bad_rounds = 0
         elif evidence is not None:
             # The wait begins when the trouble ends, however long that has lasted.
-            self.verdict = Verdict(evidence, now_ms, self.verdict.hold_ms)
+            self.verdict = self._verdict_on(evidence, now_ms)
         elif now_ms >= self.verdict.at_ms + self.verdict.hold_ms:
-            self._last_verdict, self.verdict = self.verdict, None
+            self.verdict = None
 
-    def _next_hold_ms(self, now_ms: int) -> int:
-        last = self._last_verdict
-        if last is None or now_ms >= last.at_ms + FORGIVEN_MS:
-            return FIRST_HOLD_MS
-        return min(2 * last.hold_ms, LONGEST_HOLD_MS)
+    def _verdict_on(self, evidence: Evidence, now_ms: int) -> Verdict:
+        self._pause.note_failure(now_ms)
+        return Verdict(evidence, now_ms, self._pause.length_ms)
 
     def _evidence(self, peers: Sequence[DiskSpeed | None], now_ms: int) -> Evidence | None:
         measured = [each for each in peers if each is not None and each.usual_ms is not None]

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 
 import structlog
 
-from iotdb_cluster.cluster.controllers.leaders.disk_judge import DiskJudge, Verdict
+from iotdb_cluster.cluster.controllers.leaders.disk_judge import CONFIRMING_ROUNDS, DiskJudge, Verdict
+from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.cluster.replication.sync_times import Syncs
 from iotdb_cluster.storage.logstore.trial import trial_sync_ms
@@ -14,13 +15,24 @@ from iotdb_cluster.types.status.report import DiskReport
 
 log = structlog.get_logger()
 
+EAGER_ROUNDS = 2 * CONFIRMING_ROUNDS
+"""When a doubt begins, an idle node tests its disk in each of so many rounds. That is enough for a verdict."""
+TRIAL_GAP_ROUNDS = CONFIRMING_ROUNDS - 1
+"""Later trials are rarer, to spare flash cards. They still show in time if all disks become slow together."""
+
 
 class DiskWatch:
-    """`is_slow` and `report` are for any thread, the others are called in a turn."""
+    """Gives the judge one measurement a round: the syncs of the log, or a trial if the log was idle.
 
-    def __init__(self, context: Context) -> None:
+    Trials run only while some node has a doubt. `is_slow` and `report` are for any thread, the others are called in
+    a turn.
+    """
+
+    def __init__(self, context: Context, pause: LeadingPause) -> None:
         self._context = context
-        self._judge = DiskJudge()
+        self._judge = DiskJudge(pause)
+        self._doubt_rounds = 0
+        """For so many rounds in a row, some node has had a doubt."""
         self._is_trial_running = False
         self._trial_ms: int | None = None
         """The result of a trial that the judge has not got yet."""
@@ -28,9 +40,6 @@ class DiskWatch:
     @property
     def is_slow(self) -> bool:
         return self._judge.verdict is not None
-
-    def has_just_stalled(self, now_ms: int) -> bool:
-        return self._judge.has_just_stalled(now_ms)
 
     def end_round(self, peers: Sequence[DiskSpeed | None], now_ms: int) -> DiskSpeed:
         """Judge the syncs since the last call against those of all other nodes. Returns the figures for these nodes."""
@@ -44,9 +53,15 @@ class DiskWatch:
         _log_change(before, self._judge.verdict)
         own = self._judge.speed(now_ms)
         answering = [each for each in peers if each is not None]
-        if syncs.mean_ms is None and answering and any(each.is_in_doubt for each in (own, *answering)):
+        has_doubt = bool(answering) and any(each.is_in_doubt for each in (own, *answering))
+        self._doubt_rounds = self._doubt_rounds + 1 if has_doubt else 0
+        if syncs.mean_ms is None and self._is_trial_due():
             self._begin_trial()
         return own
+
+    def _is_trial_due(self) -> bool:
+        rounds = self._doubt_rounds
+        return rounds > 0 and (rounds <= EAGER_ROUNDS or rounds % TRIAL_GAP_ROUNDS == 0)
 
     def _begin_trial(self) -> None:
         """An idle disk would look well, and its node would get its groups back just to lose them again.

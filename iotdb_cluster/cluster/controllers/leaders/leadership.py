@@ -1,16 +1,12 @@
-"""Decides who should lead the groups that this node leads.
+"""Hands over the groups that this node leads, when another member should lead them."""
 
-A leader hands a group over if it is partly cut off, if its disk is nearly full, or if another member is less reluctant
-to lead. It gives a data group back to its header, so that load is spread again after a fail-over.
-`tests/models/leader_choice.py` shows that these hand-overs come to an end.
-"""
-
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 import structlog
 
 from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
+from iotdb_cluster.cluster.controllers.leaders.successors import Candidate, Fitness, Reason, choose_successor
 from iotdb_cluster.cluster.datagroup.member import DataGroupMember
 from iotdb_cluster.cluster.datagroup.room import REPORT_VALID_MS
 from iotdb_cluster.cluster.metagroup.view import ClusterView
@@ -27,7 +23,7 @@ log = structlog.get_logger()
 CLOSE_BYTES = 256 * 1024
 """A header that lacks at most this much of the log catches up at once. The group takes no writes meanwhile."""
 
-_REASONS = {Reluctance.AVOIDS_LEADING: "avoid_leading is set", Reluctance.SLOW_DISK: "the disk is slow"}
+_REASONS = {Reluctance.AVOIDS_LEADING: Reason.AVOIDS_LEADING, Reluctance.SLOW_DISK: Reason.SLOW_DISK}
 
 
 def can_lead(raft: Raft, peer: NodeId, *, is_urgent: bool = False) -> bool:
@@ -91,7 +87,17 @@ class HeaderWatch:
 
 
 class LeadershipController:
-    """The control loop calls it in a turn. `members` returns this node's member of each of its groups."""
+    """Finds out when this node has a `Reason` to give a group away, and begins the hand-over.
+
+    - A node that is partly cut off, or whose disk is nearly full, hands over at once.
+    - A reluctant node waits until its tenure is some seconds old, so that it knows which disks are full.
+    - Any other leader gives a data group back to its header, so that the load is spread again after a fail-over.
+
+    `choose_successor` says who may take the group. Without a successor, this node goes on leading. If it loses a group
+    without a hand-over, it has failed as a leader, and its pause begins.
+
+    The control loop calls it in a turn. `members` returns this node's member of each of its groups.
+    """
 
     def __init__(
         self,
@@ -108,32 +114,46 @@ class LeadershipController:
         self._contact_ms = settings.election_timeout_max_ms
         self._headers = HeaderWatch(2 * settings.election_timeout_max_ms, settings.election_timeout_min_ms)
         self._tenures: dict[GroupId, _Tenure] = {}
+        """Of the groups that this node leads."""
+        self._failed_terms: dict[GroupId, int] = {}
 
     def check_node(self, now_ms: int) -> None:
         """Hand all groups over if this node is partly cut off, or reluctant. It may lack a meta leader then."""
-        state = self._cluster.state
+        state, members = self._cluster.state, self._members()
+        self._note_failures(members, now_ms)
         has_probes = supports(state.format, Feature.PROBES)
         is_new_round = has_probes and self._reachability.probe(state.nodes, state.format, now_ms)
-        self._publish_reluctance(now_ms)
+        self._publish_reluctance(members)
         if not is_new_round:
             return
-        members = self._members()
         self._note_tenures(members, now_ms)
         for member in members:
             if self._reachability.is_cut_off:
-                _hand_over(member, self._connected_successor(member), "it is partly cut off")
-            elif self._reachability.own_reluctance:
+                self._hand_over(member, Reason.CUT_OFF, now_ms)
+            elif self._reachability.own_reluctance in _REASONS:
                 self._leave_to_willing(member, now_ms)
 
-    def _publish_reluctance(self, now_ms: int) -> None:
-        """Elections and planned stops pass reluctant nodes over, and reads avoid slow disks."""
+    def check_group(self, member: DataGroupMember, now_ms: int) -> None:
+        """Hand a data group over if another member should lead it. This node leads it, and its members are settled."""
+        if member.room.should_hand_over(now_ms):
+            self._hand_over(member, Reason.FULL_DISK, now_ms)
+        header = self._headers.successor(member.group, member.raft, now_ms)
+        if header is not None and not member.log_keeper.awaits_follower:
+            self._hand_over(member, Reason.HEADER, now_ms, [header])
+
+    def _note_failures(self, members: Sequence[RaftMember], now_ms: int) -> None:
+        known, self._failed_terms = self._failed_terms, {member.group: member.raft.failed_terms for member in members}
+        lost = [group for group, count in self._failed_terms.items() if count > known.get(group, 0)]
+        if lost:
+            pause = self._reachability.pause
+            pause.note_failure(now_ms)
+            log.info("leadership_lost", groups=lost, gets_none_back_for_s=pause.length_ms // 1000)
+
+    def _publish_reluctance(self, members: Sequence[RaftMember]) -> None:
+        """Elections and planned stops pass reluctant nodes over, and reads avoid slow disks and bad links."""
         reluctant = self._reachability.reluctant_nodes()
-        slow = {node for node, why in reluctant.items() if why is Reluctance.SLOW_DISK}
-        if self._reachability.disk.has_just_stalled(now_ms):
-            # A read on another node costs little, so it need not wait for a verdict.
-            slow.add(self._context.me.identifier)
-        self._context.slow_nodes = frozenset(slow)
-        for member in self._members():
+        self._context.slow_nodes = frozenset(node for node, why in reluctant.items() if why >= Reluctance.SLOW_DISK)
+        for member in members:
             member.raft.set_reluctant(reluctant)
 
     def _note_tenures(self, members: Sequence[RaftMember], now_ms: int) -> None:
@@ -145,69 +165,34 @@ class LeadershipController:
                 self._tenures[member.group] = known[member.group] if is_same else _Tenure(member.raft.term, now_ms)
 
     def _leave_to_willing(self, member: RaftMember, now_ms: int) -> None:
-        """Hand a group over to a member that is less reluctant, and that has no reason to hand it back.
-
-        A new leader first waits until members have reported their full disks. It waits as long after a failed attempt.
-        """
-        tenure, reachability = self._tenures.get(member.group), self._reachability
+        """A new leader first waits until members have reported their full disks. It waits as long after a try."""
+        tenure = self._tenures.get(member.group)
         if tenure is None or now_ms - tenure.steady_since_ms < REPORT_VALID_MS:
             return
-        own = reachability.own_reluctance
-        for peer in self._successors(member):
-            if reachability.should_lead(peer) and reachability.reluctance_of(peer) < own:
-                tenure.steady_since_ms = now_ms
-                _hand_over(member, peer, _REASONS[own])
-                return
+        if self._hand_over(member, _REASONS[self._reachability.own_reluctance], now_ms):
+            tenure.steady_since_ms = now_ms
 
-    def check_group(self, member: DataGroupMember, now_ms: int) -> None:
-        """Hand a data group over if another member should lead it. This node leads it, and its members are settled."""
-        self._leave_full_disk(member, now_ms)
-        self._return_to_header(member, now_ms)
-
-    def _connected_successor(self, member: RaftMember) -> NodeId | None:
-        return next(iter(self._successors(member)), None)
-
-    def _successors(self, member: RaftMember) -> list[NodeId]:
-        """The members that could take the group now, the best first."""
-        return [
-            peer
-            for peer in self._well_connected(member.raft)
-            if can_lead(member.raft, peer, is_urgent=True)
+    def _hand_over(
+        self, member: RaftMember, reason: Reason, now_ms: int, peers: Iterable[NodeId] | None = None
+    ) -> bool:
+        """Begin a hand-over to the best of `peers`, or of all members. False if none of them should take the group."""
+        raft = member.raft
+        heard = raft.progress.keys() - silent_members(raft, now_ms - self._contact_ms)
+        candidates = [
+            Candidate(self._fitness_of(peer, now_ms), self._reachability.reluctance_of(peer), peer)
+            for peer in (heard if peers is None else peers)
+            if can_lead(raft, peer, is_urgent=True)
             and not (isinstance(member, DataGroupMember) and member.room.is_full(peer))
         ]
-
-    def _well_connected(self, raft: Raft) -> list[NodeId]:
-        """The members that have answered this leader lately, and that all nodes can call.
-
-        Those that were cut off a moment ago come last. They are still better than a leader that is cut off now.
-        Apart from that, the least reluctant come first.
-        """
-        now_ms = self._context.clock.now_ms()
-        heard = sorted(raft.progress.keys() - silent_members(raft, now_ms - self._contact_ms))
-        heard.sort(key=self._reachability.reluctance_of)
-        steady = [peer for peer in heard if self._reachability.should_lead(peer)]
-        others = [peer for peer in heard if peer not in steady and self._reachability.is_connected(peer, now_ms)]
-        return steady + others
-
-    def _leave_full_disk(self, member: DataGroupMember, now_ms: int) -> None:
-        """Hand a group over to a member with room on its disk.
-
-        The group takes no writes until then. So a member that was cut off a moment ago is better than none.
-        """
-        if member.room.should_hand_over(now_ms):
-            _hand_over(member, self._connected_successor(member), "the disk is nearly full")
-
-    def _return_to_header(self, member: DataGroupMember, now_ms: int) -> None:
-        header = self._headers.successor(member.group, member.raft, now_ms)
-        if header is None or not self._reachability.should_lead(header) or self._reachability.reluctance_of(header):
-            return
-        if not member.room.is_full(header) and not member.log_keeper.awaits_follower:
-            log.info("leadership_handed_over", group=member.group, to=header, reason="it is the header")
-            member.step(TransferLeadership(header))
-
-
-def _hand_over(member: RaftMember, successor: NodeId | None, reason: str) -> None:
-    """Begin a hand-over because this node should not lead. Without a successor, it goes on leading."""
-    if successor is not None:
-        log.warning("leadership_handed_over", group=member.group, to=successor, reason=reason)
+        successor = choose_successor(reason, candidates)
+        if successor is None:
+            return False
+        say = log.info if reason is Reason.HEADER else log.warning
+        say("leadership_handed_over", group=member.group, to=successor, reason=reason.value)
         member.step(TransferLeadership(successor))
+        return True
+
+    def _fitness_of(self, peer: NodeId, now_ms: int) -> Fitness:
+        if self._reachability.should_lead(peer):
+            return Fitness.STEADY
+        return Fitness.PAUSED if self._reachability.is_connected(peer, now_ms) else Fitness.CUT_OFF

@@ -1,25 +1,29 @@
 """Finds out that this node is partly cut off, and should not lead (docs/internals/consensus.md, "Partial cuts").
 
 Raft keeps a leader that reaches a majority, although other nodes cannot send it their writes. So the nodes probe each
-other, and pass on what they found. A node that nobody reaches is simply down, and counts for nothing here.
-The probes also tell how fast each disk is, how much room each node has, and which nodes are reluctant to lead.
+other, and pass on what they found. The probes also tell how fast each disk is, how much room each node has, which
+nodes copy files, and which are reluctant to lead.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
 import structlog
 
+from iotdb_cluster.cluster.controllers.leaders import partial_cuts
 from iotdb_cluster.cluster.controllers.leaders.disk_watch import DiskWatch
+from iotdb_cluster.cluster.controllers.leaders.link_watch import LinkWatch
+from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
 from iotdb_cluster.cluster.datagroup.series_limit import SeriesRoom
 from iotdb_cluster.cluster.replication.context import Context
 from iotdb_cluster.types.disk import low_disk_bytes
 from iotdb_cluster.types.formats import Feature, supports
 from iotdb_cluster.types.helpers.sizes import MIB
 from iotdb_cluster.types.identity import Node, NodeId
-from iotdb_cluster.types.status.links import Links, Reluctance
+from iotdb_cluster.types.status.links import DiskSpeed, Links, Reluctance
+from iotdb_cluster.types.status.report import LinkReport
 
 log = structlog.get_logger()
 
@@ -29,8 +33,6 @@ RECENT_ROUNDS = 2
 """The links that another node has reported count for so many rounds."""
 CONFIRMING_ROUNDS = 3
 """Probes disagree for a round or two when a node starts or stops."""
-CALM_ROUNDS = 30
-"""After a cut, a node gets no group back until its connections have worked for so long."""
 
 
 class HeardLinks(NamedTuple):
@@ -41,20 +43,28 @@ class HeardLinks(NamedTuple):
 
 
 class Reachability:
-    """`exchange` is for any thread, the others are called in a turn."""
+    """Runs the rounds of probes, and keeps what the nodes have told each other in them.
 
-    def __init__(self, context: Context, series_room: SeriesRoom) -> None:
+    `exchange` and `link_reports` are for any thread, the others are called in a turn.
+    """
+
+    def __init__(self, context: Context, series_room: SeriesRoom, copied_bytes: Callable[[], int]) -> None:
+        """`copied_bytes` grows while files of moves arrive here."""
+        self._copied_bytes = copied_bytes
+        self._last_copied_bytes = 0
         self._context = context
         self._series_room = series_room
         self._round_ms = max(ROUND_MS, context.settings.election_timeout_min_ms)
         self._next_round_ms = 0
-        self.disk = DiskWatch(context)
+        self.pause = LeadingPause()
+        self.disk = DiskWatch(context, self.pause)
         self._own = Links(should_lead=not context.settings.avoid_leading)
         self._heard: dict[NodeId, HeardLinks] = {}
-        self._has_answered: dict[NodeId, bool] = {}
-        self._probing: set[NodeId] = set()
+        self._watches: dict[NodeId, LinkWatch] = {}
+        """It is replaced in each round, so any thread may read it."""
         self._bad_rounds = 0
-        self._rounds_to_wait = 0
+        self._is_outnumbered = False
+        """This node is cut off, and reaches no majority. It could win an election with small calls, but not lead."""
         self.cut_off_from: tuple[NodeId, ...] = ()
         """While this node is cut off: the nodes at the other ends of the broken links. For any thread."""
 
@@ -67,6 +77,8 @@ class Reachability:
 
     @property
     def own_reluctance(self) -> Reluctance:
+        if self._is_outnumbered:
+            return Reluctance.BAD_LINK
         if self.disk.is_slow:
             return Reluctance.SLOW_DISK
         return Reluctance.AVOIDS_LEADING if self._context.settings.avoid_leading else Reluctance.NONE
@@ -83,11 +95,21 @@ class Reachability:
 
     def is_connected(self, peer: NodeId, now_ms: int) -> bool:
         """True if all links of a node work now, as far as this one has heard. It may have been cut off a moment ago."""
-        recent = self._recent_links(list(self._heard), now_ms)
-        if peer not in recent:
-            return False
-        known = (self._own, *recent.values())
-        return all(peer not in links.silent and recent[peer].silent.isdisjoint(links.answering) for links in known)
+        known = {**self._recent_links(list(self._heard), now_ms), self._context.me.identifier: self._own}
+        return partial_cuts.is_connected(peer, known)
+
+    def is_copying(self, node: NodeId, now_ms: int) -> bool:
+        """True if files of a move have just arrived at a node, which may be this one."""
+        links = self._own if node == self._context.me.identifier else self._recent_links([node], now_ms).get(node)
+        return links is not None and links.is_copying
+
+    def link_reports(self) -> dict[NodeId, LinkReport]:
+        return {
+            peer: LinkReport(
+                watch.round_trip_ms, watch.lost_large_count if watch.lost_large_count >= CONFIRMING_ROUNDS else 0
+            )
+            for peer, watch in self._watches.items()
+        }
 
     def has_heard(self, peer: NodeId, after_ms: int) -> bool:
         """True if a node has sent or answered a probe after that time. For any thread."""
@@ -115,50 +137,56 @@ class Reachability:
             return False
         self._next_round_ms = now_ms + self._round_ms
         peers = {node.identifier: node for node in nodes if node.identifier != self._context.me.identifier}
-        # A probe that is still unanswered after a whole round counts as failed.
-        answering = frozenset(peer for peer in peers if self._has_answered.get(peer) and peer not in self._probing)
-        silent = frozenset(peers.keys() & (self._has_answered.keys() | self._probing)) - answering
-        self._judge(self._broken_links(peers, silent, now_ms))
-        spare_mb = self._spare_mb() if supports(cluster_format, Feature.AUTO_GROUPS) else None
+        self._watches = {peer: self._watches.get(peer) or self._new_watch(peer) for peer in sorted(peers)}
+        answering = frozenset(peer for peer, watch in self._watches.items() if watch.is_answering)
+        silent = frozenset(peer for peer, watch in self._watches.items() if watch.is_silent)
         recent = self._recent_links(peers, now_ms)
+        me = self._context.me.identifier
+        self._judge(partial_cuts.broken_links(me, {**recent, me: Links(answering, silent)}), now_ms)
+        has_link_probes = supports(cluster_format, Feature.LINK_PROBES)
+        self._is_outnumbered = has_link_probes and self.is_cut_off and 2 * len(answering) < len(peers)
         speed = self.disk.end_round([recent[peer].disk_speed if peer in recent else None for peer in peers], now_ms)
-        should_lead = not (self._bad_rounds or self._rounds_to_wait or self.disk.has_just_stalled(now_ms))
-        if supports(cluster_format, Feature.RELUCTANT_NODES):
-            self._own = Links(answering, silent, should_lead, spare_mb, self.own_reluctance, speed)
-        else:
-            self._own = Links(answering, silent, should_lead and not self.own_reluctance, spare_mb)
-        if supports(cluster_format, Feature.SERIES_ROOM):
-            self._own = replace(self._own, spare_series_bytes=self._series_room.spare_bytes)
-        for peer in sorted(peers.keys() - self._probing):
-            self._probing.add(peer)
-            self._context.peers.probe(peers[peer], self._own, self._round_ms, partial(self._probed, peer))
+        should_lead = not self._bad_rounds and not self.pause.is_running(now_ms)
+        self._own = self._with_features(Links(answering, silent, should_lead), speed, cluster_format)
+        for peer, watch in self._watches.items():
+            is_suspect = any((me if other == peer else peer) not in links.answering for other, links in recent.items())
+            watch.begin_round(
+                peers[peer], self._own, self._round_ms, may_be_large=has_link_probes, is_suspect=is_suspect
+            )
         return True
+
+    def _new_watch(self, peer: NodeId) -> LinkWatch:
+        return LinkWatch(self._context, peer, partial(self.exchange, peer))
+
+    def _with_features(self, links: Links, speed: DiskSpeed, cluster_format: int) -> Links:
+        """Add all that the format of the cluster allows."""
+        if supports(cluster_format, Feature.AUTO_GROUPS):
+            links = replace(links, spare_mb=self._spare_mb())
+        if supports(cluster_format, Feature.RELUCTANT_NODES):
+            links = replace(links, reluctance=self.own_reluctance, disk_speed=speed)
+        elif self.own_reluctance:
+            links = replace(links, should_lead=False)
+        if supports(cluster_format, Feature.SERIES_ROOM):
+            links = replace(links, spare_series_bytes=self._series_room.spare_bytes)
+        if supports(cluster_format, Feature.LINK_PROBES):
+            before, self._last_copied_bytes = self._last_copied_bytes, self._copied_bytes()
+            links = replace(links, is_copying=self._last_copied_bytes > before)
+        return links
 
     def _spare_mb(self) -> int:
         low_bytes = low_disk_bytes(self._context.settings.disk_reserve_mb * MIB)
         return (self._context.disk.free_bytes() - low_bytes) // MIB
-
-    def _probed(self, peer: NodeId, links: Links | None) -> None:
-        if links is not None:
-            self.exchange(peer, links)
-        self._has_answered[peer] = links is not None
-        self._probing.discard(peer)
-
-    def _broken_links(self, peers: Iterable[NodeId], silent: frozenset[NodeId], now_ms: int) -> list[NodeId]:
-        """The nodes that cannot call this one, and those that only others can call."""
-        recent = self._recent_links(peers, now_ms)
-        broken = {peer for peer, links in recent.items() if self._context.me.identifier in links.silent}
-        return sorted(broken.union(*(silent & links.answering for links in recent.values())))
 
     def _recent_links(self, peers: Iterable[NodeId], now_ms: int) -> dict[NodeId, Links]:
         heard = {peer: self._heard[peer] for peer in peers if peer in self._heard}
         oldest_ms = now_ms - RECENT_ROUNDS * self._round_ms
         return {peer: each.links for peer, each in heard.items() if each.at_ms >= oldest_ms}
 
-    def _judge(self, broken: list[NodeId]) -> None:
+    def _judge(self, broken: list[NodeId], now_ms: int) -> None:
         was_cut_off = self.is_cut_off
         self._bad_rounds = self._bad_rounds + 1 if broken else 0
-        self._rounds_to_wait = CALM_ROUNDS if self.is_cut_off else max(0, self._rounds_to_wait - 1)
+        if self.is_cut_off:
+            self.pause.note_failure(now_ms)
         self.cut_off_from = tuple(broken) if self.is_cut_off else ()
         if self.is_cut_off and not was_cut_off:
             log.warning("partly_cut_off", nodes=[str(self._context.address_book.find(peer)) for peer in broken])

@@ -48,11 +48,11 @@ from iotdb_cluster.types.identity import META_GROUP, GroupId, NodeId
 log = structlog.get_logger()
 
 LEAST_BYTES_PER_MS = 1_000
-"""A move gets more time for its bulk, as if it were divided and copied at 1 MB/s."""
+"""A move gets more time before its first bytes arrive, as if its files were divided at 1 MB/s."""
 
 
 class Stage(NamedTuple):
-    """Whether an undecided move is copied, and when this leader first saw that."""
+    """Whether an undecided move is copied, and since when this leader has seen no progress of it."""
 
     is_copied: bool
     since_ms: int
@@ -151,17 +151,25 @@ class MoveController:
             if NodeId(record.move.target) in roster.leaving:
                 # The slots would have to move again, and the removal would wait for both copies.
                 self._abort(number, now_ms)
-            elif stage is None or stage.is_copied != record.copied:
+            elif stage is None or stage.is_copied != record.copied or self._is_copying(record, state, now_ms):
                 self._stages[number] = Stage(record.copied, now_ms)
             elif now_ms - stage.since_ms >= self._timeout_ms(record, state.placement):
                 log.warning("move_without_progress", move=number)
                 self._abort(number, now_ms)
 
+    def _is_copying(self, record: MoveRecord, state: MetaState, now_ms: int) -> bool:
+        """True if a member of the target gets files. It copies one move after the other, so this one may wait its turn.
+
+        Behind the fence, writers wait. So that stage has a fixed time.
+        """
+        members = state.members_of(NodeId(record.move.target))
+        return not record.copied and any(self._reachability.is_copying(node.identifier, now_ms) for node in members)
+
     def _abort(self, move: int, now_ms: int) -> None:
         self._propose(META_GROUP, ("abort", move), progress_payload(MetaStep.ABORT, move), now_ms)
 
     def _timeout_ms(self, record: MoveRecord, placement: Placement) -> int:
-        """How long a move may stay in its stage. The copy of the bulk gets more time for large databases."""
+        """How long a move may show no progress. Dividing the files of a large database shows none."""
         timeout_ms = 1_000 * (self._settings or MoveSettings()).timeout_s
         if record.copied:
             return timeout_ms
@@ -218,6 +226,11 @@ class MoveController:
     def _propose(self, group: GroupId, key: object, payload: Payload, now_ms: int) -> None:
         if self._repeats.allows(key, now_ms):
             self._context.runtime.propose(group, Proposal((payload,), (None,)))
+
+
+def copied_bytes(copies: CopyController) -> int:
+    """The bytes of the present moves that have arrived at this node. A file that is pulled again adds nothing."""
+    return sum(progress.new_bytes for progress in copies.progress.copy().values())
 
 
 def _would_regroup_with_room(state: MetaState, roster: Roster) -> bool:

@@ -45,6 +45,7 @@ from iotdb_cluster.types.status.report import (
     ClockReport,
     DatabaseReport,
     GroupReport,
+    LinkReport,
     MoveReport,
     QueryReport,
     Report,
@@ -58,6 +59,8 @@ _UNEVEN = 0.7
 
 _STOP_MS = 3_000
 """A node that is told to stop answers probes for at most so long."""
+
+SLOW_APPEND_SHOWN_MS = 60_000
 
 
 def node_report(
@@ -87,6 +90,7 @@ def node_report(
         silent_ms={} if cluster.member is None else _silent_ms(cluster.member, now_ms),
         moves=tuple(_move_report(each, copies, move_progress, now_ms) for each in state.moves.records),
         cut_off_from=reachability.cut_off_from,
+        links=_link_reports(reachability, members, now_ms),
         disk=reachability.disk.report(now_ms),
         series=series_report(groups, context.settings, state.tag_keys),
     )
@@ -96,6 +100,15 @@ def node_report(
     ages = _ages(context, state, report.continuous_queries)
     report = replace(report, samples=(*report.samples, *series_samples(report.series), *ages))
     return report if state.roster is None else _with_advice(_with_cluster(report, state, state.roster))
+
+
+def _link_reports(reachability: Reachability, members: list[RaftMember], now_ms: int) -> dict[NodeId, LinkReport]:
+    reports = reachability.link_reports()
+    for member in members:
+        for peer, append in member.slow_appends.items():
+            if peer in reports and now_ms - append.answered_at_ms <= SLOW_APPEND_SHOWN_MS:
+                reports[peer] = replace(reports[peer], append_bytes=append.size_bytes, append_ms=append.took_ms)
+    return reports
 
 
 def _process_report(context: Context, introductions: Introductions) -> Report:

@@ -13,13 +13,14 @@ class LocalMembers:
     """Finds only members that have caught up with their leader, as the query's consistency level demands.
 
     A member that begins to serve while the query runs may lack acknowledged points. So its data group is read on
-    another node. So is a group that could catch up only at the pace of a slow disk.
+    another node. So is a group whose member is behind, because the leader has all that a strong read needs.
     """
 
     def __init__(self, node: NodeParts, context: QueryContext) -> None:
         self._node = node
         self._context = context
         self._level: dict[GroupId, DataGroupMember] = {}
+        self._behind: set[GroupId] = set()
 
     def find(self, group: GroupId) -> DataGroupMember | None:
         """The member of a group, or None if the query must ask another node."""
@@ -28,26 +29,32 @@ class LocalMembers:
 
     async def catch_up(self, groups: Iterable[GroupId]) -> None:
         """Let the members of these groups catch up, each once for the query."""
-        found = {group: self._node.groups.reading(group) for group in groups}
-        behind = {
-            group: member
-            for group, member in found.items()
-            if member is not None and member is not self._level.get(group) and not self._would_wait_for_disk(member)
-        }
-        await gather([each.catch_up(self._context.deadline, self._context.consistency) for each in behind.values()])
-        self._level |= behind
+        found = {group: self._node.groups.reading(group) for group in groups if group not in self._behind}
+        unchecked = [
+            member for group, member in found.items() if member is not None and member is not self._level.get(group)
+        ]
+        outcomes = await gather([self._catches_up(member) for member in unchecked])
+        for member, is_level in zip(unchecked, outcomes, strict=True):
+            if is_level:
+                self._level[member.group] = member
+            else:
+                self._behind.add(member.group)
 
-    def _would_wait_for_disk(self, member: DataGroupMember) -> bool:
-        """A member applies an entry only after it has synced it. But no other member is faster than the leader."""
-        node = self._node.context
-        is_slow_follower = node.me.identifier in node.slow_nodes and not member.raft.is_leader
-        if not self._context.is_strong or not (is_slow_follower or node.is_disk_hanging):
-            return False
-        membership = member.raft.membership
-        return membership is not None and bool(membership.voters - {member.raft.me})
+    async def _catches_up(self, member: DataGroupMember) -> bool:
+        """False if another member would answer sooner."""
+        deadline, membership = self._context.deadline, member.raft.membership
+        has_other_voters = membership is not None and bool(membership.voters - {member.raft.me})
+        if has_other_voters and self._context.is_strong and self._node.context.is_disk_hanging:
+            return False  # Even a leader could not confirm the read, and its group is electing another one.
+        index = await member.index_to_read(deadline, self._context.consistency)
+        if has_other_voters and not member.raft.is_leader:
+            return await member.applies_soon(index, deadline)
+        await member.wait_applied(index, deadline)
+        return True
 
     async def catch_up_again(self) -> None:
         """Let all members that were found so far catch up once more, unless their group has ended meanwhile."""
         known, self._level = self._level, {}
+        self._behind.clear()
         state = self._node.cluster.state
         await self.catch_up([group for group in known if state.members_of(NodeId(group))])

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from itertools import accumulate
 from typing import NamedTuple
 
-from iotdb_cluster.clock import Clock, Deadline
+from iotdb_cluster.clock import Clock, Deadline, RequestProgress
 from iotdb_cluster.cluster.metagroup.view import ClusterView
 from iotdb_cluster.cluster.replication.batching import ExpectedCallers
 from iotdb_cluster.errors import OutcomeUnknown
-from iotdb_cluster.pending import Pending, pause
+from iotdb_cluster.pending import Pending, pause, while_advancing
 from iotdb_cluster.server.requests.ingest.layout import PlacedBlock, Refusals, Refused, RowBlocks, merged, share_devices
 from iotdb_cluster.server.requests.ingest.parts import common_database, groups_of
 from iotdb_cluster.storage.columns.block_rows import kind_of
@@ -56,6 +56,8 @@ class _Batch:
     """The earliest one. A request that has timed out must not be routed again, because a DROP may have followed."""
     latest_deadline: Deadline
     send_by_ms: int
+    progress: RequestProgress = field(default_factory=RequestProgress.current)
+    """That of the sender. The other requests advance with it."""
     answers: Pending[list[Refused]] = field(default_factory=Pending)
     changed: Pending[None] = field(default_factory=Pending)
     """Wakes up the sender while it waits."""
@@ -142,7 +144,8 @@ class RequestJoiner:
             position = len(batch.requests) - 1
         if position == 0:
             await self._send(queue, batch)
-        return (await batch.answers)[position]
+        answers = await while_advancing(batch.answers, lambda: batch.progress.at_ms, self._clock, None)
+        return answers[position]
 
     async def _send(self, queue: _Queue, batch: _Batch) -> None:
         """Wait until the batch is due, send it, and answer all its requests."""

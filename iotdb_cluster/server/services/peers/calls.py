@@ -1,5 +1,6 @@
 """The client side of the calls between nodes."""
 
+import hashlib
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
@@ -25,6 +26,7 @@ from iotdb_cluster.errors import (
     StorageGroupUnknown,
     Unreachable,
 )
+from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.payloads.blocks import decode_positions
 from iotdb_cluster.protocol.rpc import nodes
 from iotdb_cluster.protocol.rpc.transport import Invocation, Lane, Port, Transport
@@ -35,13 +37,15 @@ from iotdb_cluster.settings import Settings
 from iotdb_cluster.types.history import CommittedHistory
 from iotdb_cluster.types.identity import META_GROUP, GroupId, LogIndex, Node, NodeId
 from iotdb_cluster.types.introduction import Introduction
-from iotdb_cluster.types.status.links import Links
+from iotdb_cluster.types.status.links import LARGE_PROBE_BYTES, Links
 from iotdb_cluster.types.status.report import Report
 
 log = structlog.get_logger()
 
 REPORTS = (Lane.REPORT, 0)
 PROBES = (Lane.CONTROL, 1)
+LARGE_PROBES = (Lane.CONTROL, 2)
+"""A lost probe ends its connection. If large packets are lost, no new one gets through the handshake of TLS."""
 
 
 class PeerCalls:
@@ -117,12 +121,35 @@ class PeerCalls:
         self._tell(to, Port.DATA, REPORTS, call, then=answered, on_error=failed)
 
     def probe(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[Links | None], None]) -> None:
-        def ask(port: Port, then: Callable[[structs.Links], None]) -> None:
-            self._tell(
-                to, port, PROBES, ("probe", (convert.links_struct(own),)), timeout_ms, then, lambda: on_done(None)
-            )
+        # Both ports are called at once, so that a long round trip counts only once.
+        call = "probe", (convert.links_struct(own),)
+        at_meta_port: Pending[bool] = Pending()
 
-        ask(Port.META, lambda _: ask(Port.DATA, lambda answer: on_done(convert.links_of(answer))))
+        def answered(links: structs.Links) -> None:
+            at_meta_port.add_done_callback(lambda meta: on_done(convert.links_of(links) if meta.result() else None))
+
+        def failed() -> None:
+            at_meta_port.add_done_callback(lambda meta: on_done(None))
+
+        self._ask_whether_answered(to, Port.META, PROBES, call, timeout_ms, at_meta_port.resolve)
+        self._tell(to, Port.DATA, PROBES, call, timeout_ms, answered, failed)
+
+    def probe_large(self, to: Node, own: Links, timeout_ms: int, on_done: Callable[[bool], None]) -> None:
+        links = convert.links_struct(own)
+        # A tunnel that compresses must not make it small.
+        links.padding = hashlib.shake_128().digest(LARGE_PROBE_BYTES)
+        self._ask_whether_answered(to, Port.DATA, LARGE_PROBES, ("probe", (links,)), timeout_ms, on_done)
+
+    def _ask_whether_answered(
+        self,
+        to: Node,
+        port: Port,
+        lane: tuple[Lane, int],
+        call: Invocation,
+        timeout_ms: int,
+        on_done: Callable[[bool], object],
+    ) -> None:
+        self._tell(to, port, lane, call, timeout_ms, lambda _: on_done(True), lambda: on_done(False))
 
     def end_query(self, at: Node, group: GroupId, query_id: int) -> None:
         call = "endQuery", (self.header_of(group), nodes.node_struct(self._me()), query_id)
@@ -135,8 +162,8 @@ class PeerCalls:
         lane: tuple[Lane, int],
         call: Invocation,
         timeout_ms: int | None = None,
-        then: Callable[[Any], None] = lambda result: None,
-        on_error: Callable[[], None] = lambda: None,
+        then: Callable[[Any], object] = lambda result: None,
+        on_error: Callable[[], object] = lambda: None,
     ) -> None:
         """Call without waiting."""
 

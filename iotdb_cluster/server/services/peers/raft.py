@@ -71,6 +71,7 @@ class Caller(Protocol):
     """The node that the caller has proved to be; None for a tool."""
     certificate: dict[str, Any] | None
     """The caller's verified certificate; None without TLS."""
+    reads_progress_notes: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +136,7 @@ class RaftService:
 
     def _write_deadline(self, within_ms: int | None = None) -> Deadline:
         most_ms = self._node.context.settings.write_deadline_ms
-        return Deadline.after(
+        return Deadline.after_silence(
             self._node.context.clock, most_ms if within_ms is None else min(max(0, within_ms), most_ms)
         )
 
@@ -358,6 +359,7 @@ class RaftService:
             raise NotAuthenticated(OTHER_SECRET)
         if peer is not None:
             await confirm_caller(self._node.context, self._parts.introductions, peer, host_of(caller.name))
+            caller.reads_progress_notes = supports(peer.newest_format, Feature.PROGRESS_NOTES)
         caller.is_proven = True
         caller.peer = None if node is None else self._parts.introductions.identified(node)
 

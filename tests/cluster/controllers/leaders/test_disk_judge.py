@@ -5,11 +5,10 @@ import pytest
 from iotdb_cluster.cluster.controllers.leaders.disk_judge import (
     CONFIRMING_ROUNDS,
     DOUBT_MS,
-    FIRST_HOLD_MS,
-    FORGIVEN_MS,
     STALL_WINDOW_MS,
     DiskJudge,
 )
+from iotdb_cluster.cluster.controllers.leaders.pause import FORGIVEN_MS, LeadingPause
 from iotdb_cluster.cluster.replication.sync_times import Syncs
 from iotdb_cluster.types.status.links import DiskSpeed
 
@@ -19,7 +18,8 @@ ROUND_MS = 1_000
 
 class Node:
     def __init__(self, *peers):
-        self.judge = DiskJudge()
+        self.pause = LeadingPause()
+        self.judge = DiskJudge(self.pause)
         self.peers = peers or (FAST, FAST)
         self.now_ms = 0
 
@@ -32,16 +32,18 @@ class Node:
         return self.judge.verdict is not None
 
     def stall(self, times, gap_rounds=60):
+        """Returns whether the disk counts as slow soon after the last stall."""
         for _ in range(times):
-            self.sync(4_000)
             self.sync(2, gap_rounds)
+            self.sync(4_000)
+            self.sync(2, CONFIRMING_ROUNDS)
         return self.judge.verdict is not None
 
-    def minutes_until_well(self):
+    def seconds_until_well(self):
         began_ms = self.now_ms
         while self.sync(2):
             pass
-        return round((self.now_ms - began_ms) / 60_000)
+        return (self.now_ms - began_ms) // 1_000
 
 
 @pytest.mark.parametrize(
@@ -96,36 +98,44 @@ def test_the_others_hear_of_stalls_before_this_node_would_blame_itself():
     assert (4_000, None) == (node.judge.speed(node.now_ms).stall_ms, node.judge.verdict)
 
 
-def test_the_wait_begins_when_the_trouble_ends_and_doubles_with_each_relapse_up_to_a_limit():
+def test_the_wait_begins_when_the_trouble_ends_and_grows_with_each_relapse_up_to_a_limit():
     node, waits = Node(), []
-    for _ in range(7):
-        assert node.sync(300, 2 * FIRST_HOLD_MS // ROUND_MS)
-        waits.append(node.minutes_until_well())
-    assert [3, 6, 12, 24, 48, 96, 96] == waits
+    for _ in range(5):
+        assert node.sync(300, 100)
+        waits.append(node.seconds_until_well())
+    assert [31, 121, 481, 1_921, 1_921] == waits
 
     node.now_ms += FORGIVEN_MS
     assert node.sync(300, 20)
-    assert 3 == node.minutes_until_well()
+    assert 31 == node.seconds_until_well()
 
 
 def test_a_single_stall_begins_the_wait_again():
     node = Node()
     node.sync(300, 20)
-    node.sync(2, 150)
+    node.sync(2, 25)
     node.sync(4_000)
-    assert 3 == node.minutes_until_well()
+    assert node.seconds_until_well() > 30
+
+
+def test_a_single_stall_pauses_the_node_without_a_verdict():
+    node = Node()
+    assert not node.sync(400)
+    assert not node.pause.is_running(node.now_ms)
+    assert not node.sync(500)
+    assert node.pause.is_running(node.now_ms)
 
 
 def test_a_slow_disk_stays_slow_while_a_faster_node_is_dead():
     node = Node()
     node.sync(500, 20)
     node.peers = (FAST, SILENT)
-    assert node.sync(500, 2 * FIRST_HOLD_MS // ROUND_MS)
-    assert 3 == node.minutes_until_well()
+    assert node.sync(500, 100)
+    assert node.seconds_until_well() < 60
 
 
 def test_trials_alone_keep_no_doubt_alive():
-    judge = DiskJudge()
+    judge = DiskJudge(LeadingPause())
     judge.note(Syncs(200, 200), 0)
     assert judge.speed(0).is_in_doubt
     judge.note(Syncs(200, 200), DOUBT_MS, is_trial=True)

@@ -2,16 +2,14 @@
 
 from collections.abc import Callable
 
-from iotdb_cluster.cluster.controllers.leaders import disk_judge
-from iotdb_cluster.cluster.controllers.leaders.disk_judge import DiskJudge
+from iotdb_cluster.clock import Deadline
+from iotdb_cluster.cluster.controllers.leaders import disk_judge, successors
 from iotdb_cluster.cluster.controllers.leaders.disk_watch import DiskWatch
 from iotdb_cluster.cluster.controllers.leaders.leadership import LeadershipController
-from iotdb_cluster.cluster.controllers.leaders.reachability import Reachability
-from iotdb_cluster.cluster.datagroup.member import DataGroupMember
+from iotdb_cluster.cluster.controllers.leaders.pause import LeadingPause
+from iotdb_cluster.cluster.controllers.leaders.successors import Candidate, Reason
 from iotdb_cluster.cluster.replication.raft_member import RaftMember
-from iotdb_cluster.server.query.scan.local_members import LocalMembers
-from iotdb_cluster.types.identity import NodeId
-from iotdb_cluster.types.status.links import Reluctance
+from iotdb_cluster.types.identity import LogIndex
 from tests.sim.bugs.group.bugs import Bug
 from tests.sim.cluster.node import Stalls
 from tests.sim.cluster.slow_disk_scene import (
@@ -28,12 +26,12 @@ def slow_leader_keeps_its_groups(self: LeadershipController, member: RaftMember,
     """The node warns about its disk, but every write still waits for it."""
 
 
-def slow_header_gets_its_group_back(self: Reachability, peer: NodeId) -> Reluctance:
+def slow_header_gets_its_group_back(reason: Reason, candidate: Candidate) -> bool:
     """The group goes back and forth every few seconds."""
-    return Reluctance.NONE
+    return True
 
 
-def one_stall_is_forgotten_at_once(self: DiskJudge, now_ms: int) -> bool:
+def one_stall_is_forgotten_at_once(self: LeadingPause, now_ms: int) -> bool:
     """A group that has elected another leader in a stall returns in time for the next one."""
     return False
 
@@ -47,9 +45,10 @@ def idle_disk_is_not_tested(self: DiskWatch) -> None:
     """A slow disk looks well as soon as nobody writes."""
 
 
-def slow_follower_reads_its_own_replica(self: LocalMembers, member: DataGroupMember) -> bool:
+async def slow_follower_reads_its_own_replica(self: RaftMember, index: LogIndex, deadline: Deadline) -> bool:
     """Each strong read waits until the slow disk has the newest entries."""
-    return False
+    await self.wait_applied(index, deadline)
+    return True
 
 
 def _bug(owner: object, attribute: str, replacement: Callable[..., object]) -> Bug:
@@ -58,12 +57,12 @@ def _bug(owner: object, attribute: str, replacement: Callable[..., object]) -> B
 
 BUGS: list[tuple[Bug, Callable[[int], str | None]]] = [
     (_bug(LeadershipController, "_leave_to_willing", slow_leader_keeps_its_groups), fault_of(play_slow_disk, 200)),
-    (_bug(Reachability, "reluctance_of", slow_header_gets_its_group_back), fault_of(play_slow_disk, 200)),
-    (_bug(DiskJudge, "has_just_stalled", one_stall_is_forgotten_at_once), fault_of(play_stalls, Stalls(4_000, 15_000))),
+    (_bug(successors, "_improves", slow_header_gets_its_group_back), fault_of(play_slow_disk, 200)),
+    (_bug(LeadingPause, "is_running", one_stall_is_forgotten_at_once), fault_of(play_stalls, Stalls(4_000, 15_000))),
     (_bug(disk_judge, "_of_majority", disk_is_compared_with_nobody), fault_of(play_all_slow)),
     (_bug(DiskWatch, "_begin_trial", idle_disk_is_not_tested), fault_of(play_idle_slow_disk)),
     (
-        _bug(LocalMembers, "_would_wait_for_disk", slow_follower_reads_its_own_replica),
+        _bug(RaftMember, "applies_soon", slow_follower_reads_its_own_replica),
         fault_of(play_reads_at_the_slow_node),
     ),
 ]

@@ -1,0 +1,101 @@
+"""Probes the link to one other node."""
+
+from collections import deque
+from collections.abc import Callable
+from enum import Enum, auto
+
+from iotdb_cluster.cluster.replication.context import Context
+from iotdb_cluster.types.identity import Node, NodeId
+from iotdb_cluster.types.status.links import Links
+
+LARGE_PROBE_ROUNDS = 10
+"""One round in so many has a large probe, too. In every round, they would nearly double the traffic of an idle node."""
+
+SILENT_AFTER_LOSSES = 2
+"""After the first lost large probe, a node counts as neither answering nor silent. That makes the other nodes test
+their links to it, too, before the one that has noticed it first is taken for the culprit."""
+
+MEASURED_ROUNDS = 10
+
+
+class ProbeState(Enum):
+    """Of the last small probe."""
+
+    NONE = auto()
+    UNDER_WAY = auto()
+    ANSWERED = auto()
+    FAILED = auto()
+
+
+class LinkWatch:
+    """Finds out whether a node answers, how fast, and whether its link carries full packets.
+
+    A badly configured tunnel drops large packets, and lets heartbeats pass. So a large probe follows some of the small
+    ones, and each one once it has failed. The small probes go on, because the nodes must tell each other what they
+    found.
+
+    `begin_round` is called in a turn. Answers come in any thread.
+    """
+
+    def __init__(self, context: Context, peer: NodeId, heard: Callable[[Links], object]) -> None:
+        """`heard` gets the links with which the node has answered."""
+        self._context = context
+        self._heard = heard
+        self._probe = ProbeState.NONE
+        self._is_large_under_way = False
+        self._rounds = context.me.identifier + 2 * peer
+        """It begins at another number for each link, so that a cluster's large probes are spread in time."""
+        self._round_trips_ms: deque[int] = deque(maxlen=MEASURED_ROUNDS)
+        self.lost_large_count = 0
+        """The large probes that were lost in a row, each right after a small one had passed."""
+
+    @property
+    def is_answering(self) -> bool:
+        return self._probe is ProbeState.ANSWERED and not self.lost_large_count
+
+    @property
+    def is_silent(self) -> bool:
+        """A probe that is still under way after a whole round counts as failed. A new member is not silent yet."""
+        return self._probe in (ProbeState.UNDER_WAY, ProbeState.FAILED) or self.lost_large_count >= SILENT_AFTER_LOSSES
+
+    @property
+    def round_trip_ms(self) -> int:
+        """The least of the last rounds, because a busy node adds to the others. 0 if too few probes were answered."""
+        measured = tuple(self._round_trips_ms)
+        return min(measured) if len(measured) == MEASURED_ROUNDS else 0
+
+    def begin_round(self, node: Node, own: Links, timeout_ms: int, *, may_be_large: bool, is_suspect: bool) -> None:
+        """A link `is_suspect` if the peer does not reach this node, or a third node does not reach the peer."""
+        if self._probe is ProbeState.UNDER_WAY:
+            return
+        self._probe = ProbeState.UNDER_WAY
+        self._rounds += 1
+        is_large_due = is_suspect or self.lost_large_count > 0 or self._rounds % LARGE_PROBE_ROUNDS == 0
+        sent_at_ms = self._context.clock.now_ms()
+
+        def probed(links: Links | None) -> None:
+            if links is None:
+                self._note_failure()
+                return
+            self._heard(links)
+            self._round_trips_ms.append(self._context.clock.now_ms() - sent_at_ms)
+            self._probe = ProbeState.ANSWERED
+            if may_be_large and is_large_due:
+                self._send_large(node, own, timeout_ms)
+
+        self._context.peers.probe(node, own, timeout_ms, probed)
+
+    def _note_failure(self) -> None:
+        self._probe = ProbeState.FAILED
+        self._round_trips_ms.clear()
+        # Whether the link drops large packets is open again. The next large probe follows the next answer.
+        self.lost_large_count = min(self.lost_large_count, 1)
+
+    def _send_large(self, node: Node, own: Links, timeout_ms: int) -> None:
+        def probed(has_passed: bool) -> None:
+            self.lost_large_count = 0 if has_passed else self.lost_large_count + 1
+            self._is_large_under_way = False
+
+        if not self._is_large_under_way:
+            self._is_large_under_way = True
+            self._context.peers.probe_large(node, own, timeout_ms, probed)

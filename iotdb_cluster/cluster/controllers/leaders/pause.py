@@ -1,0 +1,56 @@
+"""How long a node that has failed as a leader gets no group back (docs/internals/consensus.md, "The pause")."""
+
+from enum import Enum, auto
+
+FIRST_PAUSE_MS = 30_000
+GROWTH = 4
+LONGEST_PAUSE_MS = 64 * FIRST_PAUSE_MS
+FORGIVEN_MS = 6 * 3_600_000
+"""After so long without a failure, the pause is short again. So it does not grow with a nightly backup."""
+
+
+class _Cause(Enum):
+    WARNING = auto()
+    FAILURE = auto()
+
+
+class LeadingPause:
+    """Keeps groups away from a node whose trouble may return. The node tells the others in its probes.
+
+    A node with a bad disk or link looks well as long as it only follows. So each failure makes the pause longer,
+    whatever its reason. Trouble during a pause begins that pause again, and belongs to the same failure.
+
+    The pause delays only hand-backs. The node still votes, campaigns, and takes a group from a leader in trouble.
+    A restart forgets it.
+    """
+
+    def __init__(self) -> None:
+        self.length_ms = FIRST_PAUSE_MS
+        self._ends_at_ms: int | None = None
+        self._cause = _Cause.WARNING
+        """The worst thing that has happened since the present pause began."""
+        self._failed_at_ms: int | None = None
+
+    def is_running(self, now_ms: int) -> bool:
+        return self._ends_at_ms is not None and now_ms < self._ends_at_ms
+
+    def note_warning(self, now_ms: int) -> None:
+        """Something has happened that a failure may follow, such as one stall of the disk. The pause does not grow."""
+        if not self.is_running(now_ms):
+            self._cause = _Cause.WARNING
+            if not self._has_failed_lately(now_ms):
+                self.length_ms = FIRST_PAUSE_MS
+        self._ends_at_ms = now_ms + self.length_ms
+
+    def note_failure(self, now_ms: int) -> None:
+        """This node has lost a group, or must give its groups away. Call it for as long as that lasts."""
+        if not self._has_failed_lately(now_ms):
+            self.length_ms = FIRST_PAUSE_MS
+        elif not self.is_running(now_ms) or self._cause is _Cause.WARNING:
+            self.length_ms = min(GROWTH * self.length_ms, LONGEST_PAUSE_MS)
+        self._cause = _Cause.FAILURE
+        self._failed_at_ms = now_ms
+        self._ends_at_ms = now_ms + self.length_ms
+
+    def _has_failed_lately(self, now_ms: int) -> bool:
+        return self._failed_at_ms is not None and now_ms < self._failed_at_ms + FORGIVEN_MS
