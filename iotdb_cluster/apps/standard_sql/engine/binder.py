@@ -8,7 +8,7 @@ import pyarrow as pa
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
-from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, has_chained_calls, has_confusable_aliases
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.normal_form import normalize
 from iotdb_cluster.apps.standard_sql.engine.pushdown.planner import plan_scans
 from iotdb_cluster.apps.standard_sql.engine.pushdown.subqueries import replace_subqueries
@@ -51,8 +51,6 @@ class QueryBinder:
         return self._bind(self._statement, tree, {})
 
     def bind_with_pushdown(self, tree: exp.Expr) -> pa.Schema:
-        if has_confusable_aliases(tree) or has_chained_calls(tree):
-            return self.bind_plain(tree)
         normalize(tree, self._bindings, self._statement)
         replace_subqueries(tree, self._bindings, self)
         return self._bind(self._statement, tree, plan_scans(tree, self._bindings, self._statement, self))

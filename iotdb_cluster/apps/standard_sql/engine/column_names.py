@@ -4,7 +4,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.templates import function_name
 
-_NO_NAME = "?column?"
+NO_NAME = "?column?"
 
 _NAMES: dict[type[exp.Expr], str] = {
     exp.Array: "array",
@@ -80,4 +80,4 @@ def _default_name(node: exp.Expr) -> str:
         return _TYPE_NAMES.get(name, name)
     if isinstance(node, exp.Case | exp.Interval):
         return node.key
-    return _NO_NAME
+    return NO_NAME

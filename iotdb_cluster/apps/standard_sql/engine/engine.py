@@ -12,11 +12,6 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.apps.standard_sql.engine.binder import QueryBinder
-from iotdb_cluster.apps.standard_sql.engine.column_references import (
-    check_qualified_columns,
-    with_listed_names,
-    written_name,
-)
 from iotdb_cluster.apps.standard_sql.engine.duck import Duck, Limits, error_of
 from iotdb_cluster.apps.standard_sql.engine.interruption import Interruption
 from iotdb_cluster.apps.standard_sql.engine.listings import ListingCache
@@ -25,6 +20,9 @@ from iotdb_cluster.apps.standard_sql.engine.names import Written
 from iotdb_cluster.apps.standard_sql.engine.parameters import Parameter, parameter_types, stand_ins, with_values
 from iotdb_cluster.apps.standard_sql.engine.parsing import Query, nested_too_deeply
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
+from iotdb_cluster.apps.standard_sql.engine.resolution.resolver import resolve_names
+from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import written_name
+from iotdb_cluster.apps.standard_sql.engine.resolution.using import drop_needless_widening
 from iotdb_cluster.apps.standard_sql.engine.schemas import ListTables, Schemas
 from iotdb_cluster.apps.standard_sql.engine.shapes import Shapes
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
@@ -50,6 +48,12 @@ class Extension(Protocol):
 class Description(NamedTuple):
     parameters: tuple[pa.DataType, ...]
     schema: pa.Schema
+
+
+class _Prepared(NamedTuple):
+    tree: exp.Expr
+    is_resolved: bool
+    """False if a name is left to DuckDB. The pushdown could not tell which columns the query needs."""
 
 
 class Rows:
@@ -154,7 +158,7 @@ class Engine:
         """The types of the parameters and the columns of the result. No data is read."""
         with closing(self._new_statement()) as statement, self._call(statement):
             types = self._parameter_types(statement, query, declared)
-            tree = self._prepared(query, stand_ins(query.tree, types))
+            tree = self._prepared(statement, query, stand_ins(query.tree, types)).tree
             schema = self._new_binder(statement).bind_plain(tree)
             return Description(types, _EXPLAIN_SCHEMA if query.is_explain else schema)
 
@@ -198,27 +202,30 @@ class Engine:
     def _new_statement(self) -> Statement:
         return Statement(self._duck, self._time_zone, self._shapes, self._reader)
 
-    def _prepared(self, query: Query, parameters: Sequence[Parameter]) -> exp.Expr:
-        """A copy of the query with constants for all that depends on the session."""
+    def _prepared(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> _Prepared:
+        """A resolved copy of the query, with constants for all that depends on the session."""
         tree = with_values(query.tree, parameters)
         if self.extension is not None:
             tree = self.extension.rewrite(tree)
-        check_qualified_columns(tree, self._resolve_known)
-        return with_listed_names(with_fixed_now(tree, datetime.now(UTC)), self._resolve)
+        is_resolved = resolve_names(tree, self._resolve_known)
+        tree = with_fixed_now(tree, datetime.now(UTC))
+        drop_needless_widening(tree, partial(statement.types_in, schemas=self._columns_of))
+        return _Prepared(tree, is_resolved)
 
     def _new_binder(self, statement: Statement) -> QueryBinder:
         return QueryBinder(statement, self._resolve, self._new_statement, self._interruption)
 
     def _bind_to_run(self, statement: Statement, query: Query, parameters: Sequence[Parameter]) -> pa.Schema:
-        tree = self._prepared(query, parameters)
-        if not self.pushdown or not any(isinstance(found, Table) for found in self._resolved.values()):
+        tree, is_resolved = self._prepared(statement, query, parameters)
+        reads_nodes = any(isinstance(found, Table) for found in self._resolved.values())
+        if not (self.pushdown and is_resolved and reads_nodes):
             return self._new_binder(statement).bind_plain(tree)
         try:
             return self._new_binder(statement).bind_with_pushdown(tree)
         except duckdb.BinderException:
             # The message would show the names and forms that the pushdown has made, and not those of the user.
             with closing(self._new_statement()) as plain:
-                self._new_binder(plain).bind_plain(self._prepared(query, parameters))
+                self._new_binder(plain).bind_plain(self._prepared(plain, query, parameters).tree)
             raise
 
     def _resolve(self, node: exp.Table) -> Table | pa.Table:
@@ -236,7 +243,8 @@ class Engine:
         self, statement: Statement, query: Query, declared: Sequence[pa.DataType | None]
     ) -> tuple[pa.DataType, ...]:
         types_in = partial(statement.types_in, schemas=self._columns_of)
-        tree = with_listed_names(query.tree, self._resolve_known)
+        tree = query.tree.copy()
+        resolve_names(tree, self._resolve_known)
         return parameter_types(tree, query.parameter_count, declared, types_in)
 
     def _columns_of(self, node: exp.Table) -> pa.Schema | None:

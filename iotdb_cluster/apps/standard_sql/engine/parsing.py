@@ -11,7 +11,7 @@ from sqlglot.tokens import Token, TokenType  # type: ignore[attr-defined]
 
 from iotdb_cluster.apps.standard_sql.engine.column_names import name_columns
 from iotdb_cluster.apps.standard_sql.engine.ranges import replace_range_tests
-from iotdb_cluster.apps.standard_sql.engine.templates import UNPARSED, function_name
+from iotdb_cluster.apps.standard_sql.engine.templates import UNPARSED, function_name, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.zone_warnings import zones_in
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState, write_refused
 
@@ -100,13 +100,27 @@ def _query_of(text: str) -> Query:
     for identifier in tree.find_all(exp.Identifier):
         if not identifier.quoted:
             identifier.set("this", identifier.name.lower())
-    for function in list(tree.find_all(exp.Anonymous)):
-        # sqlglot takes `ALL(array)` for the call of a function.
-        if function_name(function) == "all" and len(function.expressions) == 1:
-            function.replace(exp.All(this=exp.Paren(this=function.expressions[0])))
+    _unify_memberships(tree)
     name_columns(tree, text)
     replace_range_tests(tree)
     return Query(tree, _parameter_count(tree), is_explain, frozenset(zones_in(tree)))
+
+
+def _unify_memberships(tree: exp.Expr) -> None:
+    """Give IN, ANY and ALL one form each: VALUES and SELECT stand in a `Subquery`, and an array in parentheses."""
+    for function in list(tree.find_all(exp.Anonymous)):
+        # sqlglot takes `ALL(array)` and `SOME(array)` for the calls of functions.
+        kind = {"all": exp.All, "some": exp.Any}.get(function_name(function))
+        if kind is not None and len(function.expressions) == 1:
+            function.replace(kind(this=exp.Paren(this=function.expressions[0])))
+    for node in list(tree.find_all(exp.In, exp.Any, exp.All)):
+        if not isinstance(node, exp.In):
+            members = without_parentheses(node.this)
+            if isinstance(members, exp.Values | exp.Select | exp.SetOperation):
+                node.set("this", exp.Subquery(this=members))
+        elif len(node.expressions) == 1 and isinstance(node.expressions[0], exp.Values):
+            node.set("query", exp.Subquery(this=node.expressions[0]))
+            node.set("expressions", None)
 
 
 def _check_first_word(tokens: Sequence[Token], *, is_explain: bool) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 import duckdb
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.templates import call, function_name
+from iotdb_cluster.apps.standard_sql.engine.templates import call, function_name, has_only
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _TABLE_FUNCTIONS = frozenset({"generate_series", "unnest"})
@@ -24,24 +24,68 @@ _REFUSED_FUNCTIONS = frozenset({"json_serialize_plan", "write_log", "getenv", "c
 _SERIALIZE = "SELECT json_serialize_sql(?, skip_null := true, skip_empty := true)"
 
 
-def cte_of(node: exp.Table) -> exp.CTE | None:
-    """The WITH query that a table name refers to, if any."""
+def visible_ctes(node: exp.Table) -> Iterator[exp.CTE]:
+    """The WITH queries that a name in FROM could mean. The nearest comes first."""
     if node.db or not isinstance(node.this, exp.Identifier):
-        return None
+        return
     child: exp.Expr = node
     while (parent := child.parent) is not None:
         if isinstance(parent, exp.With):
-            visible = parent.expressions if parent.recursive else parent.expressions[: child.index]
+            yield from parent.expressions if parent.recursive else parent.expressions[: child.index]
         elif (clause := parent.args.get("with_")) is not None and clause is not child:
-            visible = clause.expressions
-        else:
-            visible = []
-        for cte in visible:
-            if cte.alias.lower() == node.name.lower():
-                assert isinstance(cte, exp.CTE)
-                return cte
+            yield from clause.expressions
         child = parent
-    return None
+
+
+def cte_of(node: exp.Table) -> exp.CTE | None:
+    """The WITH query that a table name refers to, if any. In a resolved tree, it has its exact spelling."""
+    return next((cte for cte in visible_ctes(node) if cte.alias == node.name), None)
+
+
+def is_recursion(node: exp.Expr) -> bool:
+    """True for the UNION of a WITH query that reads itself. Its first part decides the types."""
+    cte = node.parent
+    is_recursive = isinstance(cte, exp.CTE) and isinstance(cte.parent, exp.With) and cte.parent.recursive
+    return is_recursive and any(cte_of(table) is cte for table in node.expression.find_all(exp.Table))
+
+
+def parts_of(node: exp.Expr) -> list[exp.Expr]:
+    """The queries that a chain of UNION, INTERSECT and EXCEPT combines."""
+    parts = []
+    while isinstance(node, exp.SetOperation):
+        parts.append(node.expression)
+        node = node.this
+    return [node, *reversed(parts)]
+
+
+def is_comma(clause: exp.Expr) -> bool:
+    return isinstance(clause, exp.Join) and has_only(clause, "this")
+
+
+def holds_relations(node: exp.Expr) -> bool:
+    """True for the parentheses around a join or a table. For sqlglot, they are a subquery, too."""
+    if not isinstance(node, exp.Subquery):
+        return False
+    inner = node.this
+    is_relation = isinstance(inner, exp.Subquery | exp.Values) and bool(inner.alias or inner.args.get("joins"))
+    return is_relation or isinstance(inner, exp.Table) or holds_relations(inner)
+
+
+def table_function_of(relation: exp.Expr) -> exp.Expr | None:
+    """The call, if a relation in FROM is a function."""
+    if isinstance(relation, exp.Unnest):
+        return relation
+    is_call = isinstance(relation, exp.Table | exp.Lateral) and isinstance(relation.this, exp.Func)
+    return relation.this if is_call else None
+
+
+def table_function_name(function: exp.Expr) -> str | None:
+    """None for a function that must not stand in FROM."""
+    if isinstance(function, exp.GenerateSeries):
+        return "generate_series"
+    if isinstance(function, exp.Unnest | exp.Explode):
+        return "unnest"
+    return "string_to_array" if isinstance(function, exp.StringToArray) else None
 
 
 def named_tables(tree: exp.Expr) -> list[exp.Table]:
@@ -60,27 +104,17 @@ def point_to_source(node: exp.Table, source: str) -> None:
 
 
 def rewrite_table_functions(tree: exp.Expr) -> None:
-    """Name the column of a function in FROM after its alias, as PostgreSQL does. Refuse unknown functions."""
+    """Write the functions in FROM as DuckDB has them. Refuse unknown functions."""
     for node in list(tree.find_all(exp.Table, exp.Lateral, exp.Unnest)):
-        function = node if isinstance(node, exp.Unnest) else node.this
-        if not isinstance(node.parent, exp.From | exp.Join) or not isinstance(function, exp.Func):
+        function = table_function_of(node)
+        if not isinstance(node.parent, exp.From | exp.Join) or function is None:
             continue
-        if isinstance(function, exp.GenerateSeries):
-            name = "generate_series"
-            node.set("this", call(name, *function.iter_expressions()))
-        elif isinstance(function, exp.Unnest | exp.Explode):
-            name = "unnest"
-        elif isinstance(function, exp.StringToArray):
-            name = "string_to_array"
-        else:
+        if table_function_name(function) is None:
             raise _function_refused(function_name(function))
-
-        alias = node.args.get("alias") or exp.TableAlias(this=exp.to_identifier(name))
-        if not alias.columns:
-            alias.set("columns", [alias.this.copy()])
-        node.set("alias", alias)
-        if isinstance(function, exp.StringToArray):
-            node.replace(exp.Subquery(this=exp.Select(expressions=[function]), alias=alias))
+        if isinstance(function, exp.GenerateSeries):
+            node.set("this", call("generate_series", *function.iter_expressions()))
+        elif isinstance(function, exp.StringToArray):
+            node.replace(exp.Subquery(this=exp.Select(expressions=[function]), alias=node.args["alias"]))
 
 
 def check_statement(cursor: duckdb.DuckDBPyConnection, sql: str, sources: Collection[str]) -> None:

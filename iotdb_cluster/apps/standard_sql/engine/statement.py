@@ -10,11 +10,11 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.duck import Duck, arrow_type, survives_arrow, with_postgres_types
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
-from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import Schemas
 from iotdb_cluster.apps.standard_sql.engine.meanings.translation import with_postgres_meanings
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import is_inexact
 from iotdb_cluster.apps.standard_sql.engine.reader import NodeReader
 from iotdb_cluster.apps.standard_sql.engine.relations import check_statement, point_to_source, rewrite_table_functions
+from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Schemas
 from iotdb_cluster.apps.standard_sql.engine.scans.completeness import CompleteScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan
 from iotdb_cluster.apps.standard_sql.engine.shapes import BoundQuery, Shapes, Source, shape_of
@@ -188,7 +188,7 @@ class Statement:
             cursor.register(name, source)
         types = self.types_in(tree, lambda node: schemas.get(node.name))
         tree = with_postgres_meanings(tree, types)
-        result_types = [types.of_output(output) for output in types.scopes.outputs(tree)] if marks_numerics else []
+        result_types = [types.of_output(output) for output in types.outputs(tree)] if marks_numerics else []
         rewrite_table_functions(tree)
         if isinstance(tree, exp.Values):
             tree = exp.Select(expressions=[exp.Star()], from_=exp.From(this=tree))

@@ -18,6 +18,7 @@ from iotdb_cluster.apps.standard_sql.engine.column_types import (
     stored_type,
 )
 from iotdb_cluster.apps.standard_sql.engine.names import Named, Names
+from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import NamedColumns, columns_of_schema
 from iotdb_cluster.apps.standard_sql.engine.times import TIMESTAMPTZ
 from iotdb_cluster.types.helpers.bounded_cache import BoundedCache
 from iotdb_cluster.types.paths import name_of, nodes_of
@@ -155,8 +156,12 @@ class Table:
         fields = [(field.name, field.type) for field in self.fields.values()]
         return pa.schema([*self._time_columns.items(), *keys, *fields])
 
+    @cached_property
+    def named_columns(self) -> NamedColumns:
+        return columns_of_schema(self.schema, self.names)
+
     def column_named(self, written: str) -> str | None:
-        """The listed name of a column, in any case. `column_references` has replaced its other names."""
+        """The listed name of a column, in any case."""
         return self._names.get(written.lower())
 
     def is_time(self, name: str | None) -> bool:

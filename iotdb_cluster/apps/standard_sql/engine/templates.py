@@ -54,8 +54,21 @@ def cast(value: exp.Expr, type_name: str) -> exp.Expr:
     return exp.Cast(this=value, to=_type(type_name).copy())
 
 
+def identifier(name: str) -> exp.Identifier:
+    return exp.Identifier(this=name, quoted=True)
+
+
 def column(name: str) -> exp.Expr:
-    return exp.Column(this=exp.to_identifier(name, quoted=True))
+    return exp.Column(this=identifier(name))
+
+
+def qualified(relation: str, name: str) -> exp.Column:
+    return exp.Column(this=identifier(name), table=identifier(relation))
+
+
+def has_only(node: exp.Expr, *clauses: str) -> bool:
+    """True if a node has no other clauses than these. So a clause that we do not know keeps a rule from acting."""
+    return all(key in clauses for key, value in node.args.items() if value)
 
 
 def function_name(node: exp.Expr) -> str:
@@ -76,6 +89,8 @@ def put(parent: exp.Expr, key: str, index: int | None, child: exp.Expr) -> None:
     if index is None:
         parent.set(key, child)
     else:
+        # Any call of `set` makes sqlglot forget the hashes by which it compares nodes.
+        parent.set("no such key", None)
         parent.args[key][index] = child
         child.parent, child.arg_key, child.index = parent, key, index
 

@@ -36,9 +36,9 @@ def real_postgres() -> Iterator[psycopg.Connection]:
             run("pg_ctl", "stop", "--wait", "--mode=immediate")
 
 
-def postgres_answer(connection: psycopg.Connection, sql: str) -> tuple[list[str], list[Row]]:
+def postgres_answer(connection: psycopg.Connection, sql: str, *parameters: object) -> tuple[list[str], list[Row]]:
     """The names of the columns, and the rows."""
-    cursor = connection.execute(sql, prepare=False)
+    cursor = psycopg.RawCursor(connection).execute(sql, parameters or None, prepare=False)
     return [column.name for column in cursor.description], [tuple(map(plain, row)) for row in cursor]
 
 

@@ -1,19 +1,22 @@
 """Random queries of a spread database give the answers of a real PostgreSQL, with and without pushdown.
 
-`FIRST=n` chooses the seed, and `QUERIES=n` the number of queries for each precision.
+`FIRST=n` chooses the seed, and `QUERIES=n` the number of queries of each generator, for each precision.
 """
 
 import math
 import os
 from collections import Counter
+from functools import partial
 from random import Random
 
+import psycopg
 import pytest
 
-from iotdb_cluster.apps.standard_sql.engine import parse
+from iotdb_cluster.apps.standard_sql.engine import Parameter, parse
 from iotdb_cluster.apps.standard_sql.engine.pushdown import limits
 from iotdb_cluster.apps.standard_sql.errors import PgError
 from tests.apps.standard_sql.engine.postgres import postgres_answer, real_postgres
+from tests.apps.standard_sql.engine.random_names import NameQueries
 from tests.apps.standard_sql.engine.random_queries import POSTGRES_FUNCTIONS, Queries, for_postgres
 from tests.apps.standard_sql.engine.random_rows import MOMENTS, ZONES, load
 from tests.apps.standard_sql.engine.rig import Database, Row, opened, read
@@ -49,27 +52,44 @@ def test_random_queries(precision, tmp_path, monkeypatch):
                 moments = random.sample(MOMENTS, random.choice([1, 1, 2]))
                 load(random, moments, database, postgres)
                 monkeypatch.setattr(limits, "SAMPLE_ROWS", random.choice(SAMPLE_ROWS))
-                queries = Queries(random, moments)
-                for _ in range(QUERIES_OF_A_DATABASE):
-                    sql, zone = queries.next(), random.choice(ZONES)
+                for sql, parameters in queries_for(random, moments, postgres):
+                    zone = random.choice(ZONES)
                     database.engine.time_zone = zone
                     postgres.execute(f"SET TIME ZONE '{zone}'")
-                    names, rows = postgres_answer(postgres, for_postgres(sql))
-                    if (difference := difference_of(database, sql, names, rows)) is not None:
-                        differences.append(f"{zone}: {sql}\n    {difference}")
-                    else:
+                    names, rows = postgres_answer(postgres, for_postgres(sql), *[each.value for each in parameters])
+                    if (difference := difference_of(database, sql, parameters, names, rows)) is not None:
+                        differences.append(f"{zone}: {sql} {parameters or ''}\n    {difference}")
+                    elif not parameters:
                         scans.update(part for line in database.plan(sql) for part in PLAN_PARTS if part in line)
 
     assert not differences, f"FIRST={SEED}, {len(differences)} differences:\n" + "\n".join(differences[:20])
     assert PLAN_PARTS == set(scans)
 
 
-def difference_of(database: Database, sql: str, names: list[str], expected: list[Row]) -> str | None:
+def queries_for(random, moments, postgres):
+    """Each with its parameters. Many queries with random names are invalid, and PostgreSQL tells which."""
+    queries, names = Queries(random, moments), NameQueries(random, moments)
+    for _ in range(QUERIES_OF_A_DATABASE):
+        yield queries.next(), []
+        yield names.with_list() if random.random() < 0.25 else (next(filter(partial(is_valid, postgres), names)), [])
+
+
+def is_valid(postgres, sql):
+    try:
+        postgres.execute(f"EXPLAIN {sql}")
+    except (psycopg.ProgrammingError, psycopg.DataError, psycopg.NotSupportedError):
+        return False
+    return True
+
+
+def difference_of(
+    database: Database, sql: str, parameters: list[Parameter], names: list[str], expected: list[Row]
+) -> str | None:
     for pushdown in (False, True):
         database.engine.pushdown = pushdown
         try:
-            schema = database.engine.describe(parse(sql)).schema
-            with database.engine.execute(parse(sql)) as result:
+            schema = database.engine.describe(parse(sql), [each.type for each in parameters]).schema
+            with database.engine.execute(parse(sql), parameters) as result:
                 rows = read(result)
         except PgError as error:
             return f"{pushdown=}: {error.message}"

@@ -57,7 +57,6 @@ def test_a_write_is_refused_with_the_ways_to_write(database, sql):
         ('WITH RECURSIVE "{0}" AS (SELECT * FROM "{0}") SELECT * FROM "{0}"', SqlState.UNDEFINED_TABLE),
         ('WITH RECURSIVE a AS (SELECT * FROM "{0}"), "{0}" AS (SELECT 1) SELECT * FROM a', SqlState.UNDEFINED_TABLE),
         ('WITH RECURSIVE "{0}" AS (SELECT * FROM "{0}" UNION SELECT 1) SELECT * FROM "{0}"', SqlState.UNDEFINED_TABLE),
-        ('WITH "{0}É.csv" AS (SELECT 1) SELECT * FROM "{0}é.csv"', SqlState.UNDEFINED_TABLE),
         ('WITH "Source 1" AS (SELECT 5 AS v) SELECT v FROM d', SqlState.SYNTAX_ERROR),
         ("SELECT * FROM duckdb_tables", SqlState.UNDEFINED_TABLE),
         ("SELECT * FROM read_csv('{}')", SqlState.INSUFFICIENT_PRIVILEGE),
@@ -70,6 +69,12 @@ def test_a_write_is_refused_with_the_ways_to_write(database, sql):
 )
 def test_a_query_names_only_tables_and_listed_functions(database, file, sql, state):
     assert state is database.error(sql.format(file)).state
+
+
+def test_a_with_query_in_another_case_is_not_taken_for_a_file(database, tmp_path):
+    """DuckDB ignores only the case of ASCII letters."""
+    (tmp_path / "é.csv").write_text("a\n2\n")
+    assert [(1,)] == database.rows(f'WITH "{tmp_path}/É.csv" AS (SELECT 1) SELECT * FROM "{tmp_path}/é.csv"')
 
 
 def test_a_with_query_sees_the_earlier_ones_and_a_recursive_one_itself(database):

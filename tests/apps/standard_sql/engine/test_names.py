@@ -95,6 +95,7 @@ def test_a_table_of_another_schema_is_not_taken_for_its_namesake_in_a_subquery(d
     north, south = database.name, f"{database.name}_south"
     database.execute("INSERT INTO $.m(time, v) VALUES (1, 1), (2, 2)", "INSERT INTO $_south.m(time, v) VALUES (1, 2)")
     sql = f"SELECT v FROM {north}.m {{}} WHERE EXISTS (SELECT 1 FROM {south}.m WHERE {south}.m.v = {{}})"
-    assert "give them aliases" in database.error(sql.format("", f"{north}.m.v")).message
+    assert [(2,)] == database.rows(sql.format("", f"{north}.m.v"))
+    assert "missing FROM-clause entry" in database.error(f"SELECT {south}.m.v FROM {north}.m").message
     assert [(2,)] == database.rows(sql.format("AS n", "n.v"))
     assert [(1,), (2,)] == sorted(database.rows(sql.format("", "2")))

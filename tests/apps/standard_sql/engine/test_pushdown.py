@@ -116,7 +116,7 @@ def test_joins(plant, join, parts):
         ("SELECT count(id), count(flow) FROM pump", "groups: id; functions: count(*)"),
         ("SELECT max(t.flow) FROM (SELECT * FROM (SELECT p.id AS id, flow FROM pump p) s WHERE id < 'c') t", "Aggr"),
         ("WITH p AS (SELECT * FROM pump WHERE flow > 1) SELECT id, count(*) FROM p GROUP BY 1", "Aggregates"),
-        ("SELECT id < 'c' AS flow, count(*) FROM (SELECT id FROM pump) p GROUP BY flow", "Rows"),
+        ("SELECT id < 'c' AS flow, count(*) FROM (SELECT id FROM pump) p GROUP BY flow", "groups: id"),
         ("SELECT max(flow) FROM (SELECT strokes AS flow FROM pump) p", "max_value(strokes)"),
         ("SELECT max(p::text) FROM (SELECT id FROM pump) p", "Rows"),
         ("SELECT count(flow) FILTER (WHERE id = 'a'), count(DISTINCT flow) FROM pump", "Rows"),

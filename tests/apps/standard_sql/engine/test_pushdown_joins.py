@@ -74,7 +74,7 @@ def test_aggregates(plant, sql, parts):
         ),
         (
             "SELECT a.time FROM pump p JOIN alarm a USING (id) ORDER BY a.time DESC, flow LIMIT 1",
-            "all; columns: time, id, flow",
+            "Rows of pump; devices: 2 of 4; times: all; columns: id, flow",
         ),
     ],
 )

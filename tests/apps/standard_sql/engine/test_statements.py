@@ -150,7 +150,7 @@ def test_results_have_only_types_that_postgresql_knows(lab):
         ("SELECT ('2024-03-05 08:00:00 ' || 'BST')::timestamptz", SqlState.INVALID_TEXT_REPRESENTATION, "unsupported"),
         ("SELECT now() AT TIME ZONE ('B' || 'ST')", SqlState.FEATURE_NOT_SUPPORTED, "use a name"),
         ("SELECT regexp_matches(note, '(b)') FROM probe", SqlState.FEATURE_NOT_SUPPORTED, "substring"),
-        ('SELECT "A" FROM (SELECT 1 AS a, 2 AS "A") t', SqlState.AMBIGUOUS_COLUMN, "only in case"),
+        ('SELECT ab FROM (SELECT 1 AS "Ab", 2 AS "AB") t', SqlState.AMBIGUOUS_COLUMN, "only in case"),
         (
             "WITH RECURSIVE r(x) AS (SELECT 1.0 UNION ALL SELECT x / 2 FROM r WHERE x > 0.4) SELECT * FROM r",
             SqlState.FEATURE_NOT_SUPPORTED,

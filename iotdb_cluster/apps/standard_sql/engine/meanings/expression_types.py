@@ -1,7 +1,7 @@
 """Finds the type of an expression, for the rules that depend on it.
 
-`scopes` gives the types of columns. For the rest, DuckDB binds the expression with typed nulls in place of its columns.
-So no list of functions and operators is needed, and the type is the one that the query will have.
+A column has the type that its relation gives it. For the rest, DuckDB binds the expression with typed nulls in place
+of its columns. So no list of functions and operators is needed, and the type is the one that the query will have.
 """
 
 import re
@@ -12,7 +12,7 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from iotdb_cluster.apps.standard_sql.engine.meanings import type_names
-from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import Output, Schemas, Scopes
+from iotdb_cluster.apps.standard_sql.engine.resolution.outputs import Output, Schemas, outputs_of, relation_named_by
 from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, to_sql, without_parentheses
 
 PARAMETER = "parameter"
@@ -20,6 +20,9 @@ PARAMETER = "parameter"
 
 _TYPE = "type"
 """The key under which an expression notes its type. So each part of a query is bound only once."""
+
+_RELATION = "relation"
+"""The key under which a column notes the `id` of its relation. Unlike its parents, that survives a copy."""
 
 _DECIMAL = re.compile(r"(\d{1,18})\.(\d{1,18})")
 
@@ -49,13 +52,28 @@ class Types:
     """The types in one tree, by DuckDB's names. Rules must have rewritten an expression before its type is asked."""
 
     def __init__(self, tree: exp.Expr, schemas: Schemas, bind: Binder) -> None:
-        self.scopes = Scopes(tree, schemas)
         self.of_parameters: dict[int, str] = {}
         """For each parameter without a type, the type that its first use has given it."""
         self._bind = bind
         self._bound: dict[str, str | None] = {}
         self._open: set[int] = set()
         self._of_outputs: dict[int, str] = {}
+        self._schemas = schemas
+        self._outputs: dict[int, tuple[exp.Expr, list[Output]]] = {}
+        """By the `id` of a query. The entry keeps the query alive, so that no other node gets this `id`."""
+        self._columns: dict[int | None, dict[str, Output]] = {None: {}}
+        """By the `id` of their relation, and their name."""
+        for column in tree.find_all(exp.Column):
+            relation = relation_named_by(column)
+            column.meta[_RELATION] = None if relation is None else id(relation)
+            if relation is not None and id(relation) not in self._columns:
+                self._columns[id(relation)] = {output.name: output for output in self.outputs(relation)}
+
+    def outputs(self, query: exp.Expr) -> list[Output]:
+        """The columns of a query or a relation."""
+        if id(query) not in self._outputs:
+            self._outputs[id(query)] = query, outputs_of(query, self._schemas)
+        return self._outputs[id(query)][1]
 
     def of(self, node: exp.Expr) -> str | None:
         """None if the type is unknown. Nearly always, DuckDB then refuses the query."""
@@ -85,7 +103,7 @@ class Types:
     def of_output(self, output: Output) -> str | None:
         if isinstance(output.origin, str):
             return output.origin
-        # In `(SELECT x AS x)`, the search for the second x also meets the first one.
+        # A recursive query may define a column by itself.
         key = id(output.origin)
         if key not in self._of_outputs and key not in self._open:
             self._open.add(key)
@@ -96,10 +114,10 @@ class Types:
 
     def _find(self, node: exp.Expr) -> str | None:
         if isinstance(node, exp.Column):
-            found = (self.of_output(output) for outputs in self.scopes.candidates(node) for output in outputs)
-            return next(filter(None, found), None)
+            output = self._columns[node.meta.get(_RELATION)].get(node.name)
+            return None if output is None else self.of_output(output)
         if isinstance(node, exp.Query):
-            return next(map(self.of_output, self.scopes.outputs(node)), None)
+            return next(map(self.of_output, self.outputs(node)), None)
         if isinstance(node, exp.Predicate | exp.Connector | exp.Not | exp.Boolean):
             return type_names.BOOLEAN
         if isinstance(node, exp.Interval):

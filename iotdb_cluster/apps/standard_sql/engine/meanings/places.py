@@ -9,7 +9,6 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.constants import typed_constant
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types, is_untyped
-from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import parts_of
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import (
     BIGINT,
     BOOLEAN,
@@ -22,6 +21,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import (
     TIMESTAMPS,
     TIMESTAMPTZ,
 )
+from iotdb_cluster.apps.standard_sql.engine.relations import parts_of
 from iotdb_cluster.apps.standard_sql.engine.templates import function_name, put, without_parentheses
 
 Place = tuple[exp.Expr, str | None]

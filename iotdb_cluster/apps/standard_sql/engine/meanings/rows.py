@@ -1,14 +1,23 @@
-"""Comparisons with rows and arrays, names of columns, and FETCH."""
+"""Comparisons with rows and arrays, and FETCH."""
 
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.array_literals import array_of
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import Types
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules, unsupported
-from iotdb_cluster.apps.standard_sql.engine.meanings.scopes import is_recursion
-from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import decimals_of, is_inexact
-from iotdb_cluster.apps.standard_sql.engine.templates import call, filled, function_name, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import BOOLEAN, decimals_of, is_inexact
+from iotdb_cluster.apps.standard_sql.engine.meanings.value_texts import text_of
+from iotdb_cluster.apps.standard_sql.engine.relations import is_recursion
+from iotdb_cluster.apps.standard_sql.engine.templates import call, cast, filled, function_name, without_parentheses
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+ROW_TEXT = "text_of_row"
+"""The function that writes its arguments as PostgreSQL writes a row: `(1,"a b",)`."""
+
+_MACROS = r"""
+    CREATE MACRO pg_row_member(s) AS CASE WHEN s = '' OR regexp_matches(s, '[",()\\\s]')
+        THEN '"' || regexp_replace(s, '(["\\])', '\1\1', 'g') || '"' ELSE s END;
+"""
 
 
 def is_row(node: exp.Expr) -> bool:
@@ -51,10 +60,19 @@ def _null_test(node: exp.Is) -> exp.Expr:
     return exp.paren(exp.and_(exp.true(), *[filled(template, value) for value in row.expressions]), copy=False)
 
 
+def _row_text(node: exp.Anonymous, types: Types) -> exp.Expr:
+    parts: list[exp.Expr] = []
+    for value in node.expressions:
+        kind = types.of(value)
+        text = filled("left(CAST(_0 AS TEXT), 1)", value) if kind == BOOLEAN else cast(text_of(value, kind), "TEXT")
+        parts += [exp.Literal.string("," if parts else "("), call("pg_row_member", text)]
+    return call("concat", *parts, exp.Literal.string(")"))
+
+
 def _recursion(node: exp.Union, types: Types) -> exp.Expr:
     """DuckDB would round the values of each step to the type of the first row."""
     if is_recursion(node):
-        for first, later in zip(types.scopes.outputs(node.this), types.scopes.outputs(node.expression), strict=False):
+        for first, later in zip(types.outputs(node.this), types.outputs(node.expression), strict=False):
             kept, needed = decimals_of(types.of_output(first)), decimals_of(types.of_output(later))
             if kept is not None and needed is not None and needed > kept:
                 raise unsupported("a recursive query adds decimals to a value: cast its start to double precision")
@@ -87,18 +105,6 @@ def _position_in_array(node: exp.ArrayPosition) -> exp.Expr:
     return node
 
 
-def _column(node: exp.Column, types: Types) -> exp.Expr:
-    """`works.press.time`. A table keeps its name as an alias, which has no schema."""
-    spellings = sorted({output.name for output in next(types.scopes.candidates(node), ())})
-    if len(spellings) > 1:
-        # DuckDB ignores the case, and would take the first one.
-        text = f"the columns {' and '.join(spellings)} differ only in case: give one of them another name"
-        raise PgError(SqlState.AMBIGUOUS_COLUMN, text)
-    node.set("db", None)
-    node.set("catalog", None)
-    return node
-
-
 RULES = Rules(
     nodes={
         exp.EQ: _equality,
@@ -108,5 +114,6 @@ RULES = Rules(
         exp.Is: _null_test,
         exp.JSONArrayAgg: _json_aggregate,
     },
-    typed={exp.Column: _column, exp.Union: _recursion, exp.Limit: _row_count, exp.Offset: _row_count},
+    typed={exp.Union: _recursion, exp.Limit: _row_count, exp.Offset: _row_count, ROW_TEXT: _row_text},
+    macros=_MACROS,
 )

@@ -7,6 +7,7 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.meanings import (
     arithmetic,
     casts,
+    comparisons,
     numbers,
     numerics,
     rows,
@@ -18,6 +19,7 @@ from iotdb_cluster.apps.standard_sql.engine.meanings import (
 from iotdb_cluster.apps.standard_sql.engine.meanings.common_types import give_common_types
 from iotdb_cluster.apps.standard_sql.engine.meanings.constants import null_of
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import PARAMETER, Types
+from iotdb_cluster.apps.standard_sql.engine.meanings.filters import guard_filtered_arguments
 from iotdb_cluster.apps.standard_sql.engine.meanings.places import give_types
 from iotdb_cluster.apps.standard_sql.engine.meanings.repetition import RepetitionLimit
 from iotdb_cluster.apps.standard_sql.engine.meanings.rules import Rules
@@ -25,7 +27,8 @@ from iotdb_cluster.apps.standard_sql.engine.templates import function_name, rewr
 from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
 
 _ALL: list[Rules] = [
-    module.RULES for module in (arithmetic, casts, numbers, numerics, rows, strings, times, time_buckets, value_texts)
+    module.RULES
+    for module in (arithmetic, casts, comparisons, numbers, numerics, rows, strings, times, time_buckets, value_texts)
 ]
 _NODES = {kind: rule for rules in _ALL for kind, rule in rules.nodes.items()}
 _FUNCTIONS = {signature: rule for rules in _ALL for signature, rule in rules.functions.items()}
@@ -54,6 +57,7 @@ MACROS = "".join(rules.macros for rules in _ALL)
 
 def with_postgres_meanings(tree: exp.Expr, types: Types) -> exp.Expr:
     """Rewrite a tree in place, and return its new root."""
+    guard_filtered_arguments(tree)
     return rewritten(tree, partial(RepetitionLimit().applied, partial(_meaning_of, types=types)))
 
 
@@ -62,6 +66,7 @@ def _meaning_of(node: exp.Expr, types: Types) -> exp.Expr:
         return null_of(known, types)
     give_types(node, types)
     give_common_types(node, types)
+    comparisons.give_compared_types(node, types)
     stand_in_type = numerics.stand_in_type(node, types)
     rewritten_node = numbers.with_result_type(node, _by_its_rule(node, types))
     if stand_in_type is None:

@@ -14,12 +14,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.casts import INEXACT_TYPE
 from iotdb_cluster.apps.standard_sql.engine.pushdown.buckets import bucket_around
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
-    clauses_of,
-    has_only,
-    qualified,
-    relations_of,
-)
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import clauses_of, relations_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import is_optional
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse
 from iotdb_cluster.apps.standard_sql.engine.scans.limits import NEWEST_ROW, WindowLimit
@@ -27,7 +22,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.partials import PartialColumn,
 from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Scan, Selection
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
-from iotdb_cluster.apps.standard_sql.engine.templates import cast, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, has_only, qualified, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
 from iotdb_cluster.types.devices import SCAN_MAX_PARTIALS, PartialFunction, RowLimit
 
@@ -249,7 +244,7 @@ def _grouping_of(use: TableUse, calls: list[_Call]) -> tuple[tuple[str, ...], Wi
     table = use.table
     arguments = [node for each in calls for node in (each.value, each.function.expression) if node is not None]
     aggregated = {id(without_parentheses(node)) for node in arguments}
-    keys = set(use.joined_by_name())
+    keys = set()
     windows = Windows()
     for clause in clauses_of(use.select):
         columns = use.columns_in(clause)

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import field_of, has_only, is_constant
-from iotdb_cluster.apps.standard_sql.engine.templates import function_name, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import field_of, is_constant
+from iotdb_cluster.apps.standard_sql.engine.templates import function_name, has_only, without_parentheses
 from iotdb_cluster.types.filters import CompareOp
 
 _OPERATORS: dict[type[exp.Expr], tuple[CompareOp, CompareOp]] = {

@@ -11,32 +11,27 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.meanings.rows import is_row
-from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, Output
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import is_null_with_column, rejects_null, sides_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     clauses_of,
-    has_only,
     has_plain_groups,
     is_constant,
     is_plain_relation,
     is_scalar,
     is_transparent,
-    left_side_of,
     sort_key,
-    unqualified,
-    using_names,
     where_of,
 )
 from iotdb_cluster.apps.standard_sql.engine.pushdown.joins import (
     Filter,
-    binding_joins,
     filters_in,
     is_nearest_partner,
     is_optional,
     select_around,
 )
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
-from iotdb_cluster.apps.standard_sql.engine.templates import column, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import column, has_only, without_parentheses
 from iotdb_cluster.types.filters import CompareOp
 
 _PASSING_CLAUSES = ("expressions", "from_", "joins", "where", "with_", "group", "having", "distinct", "order")
@@ -75,7 +70,6 @@ def requirements_of(relation: exp.Expr, bindings: Bindings) -> Requirements:
         return requirements
     for candidate in filters_in(select, relation):
         _add_filter(requirements, candidate, relation, bindings)
-    requirements.links += _links_of_using(relation, select, bindings)
     if is_nearest_partner(relation):
         # A condition in the join may also stand for the equality without which DuckDB would refuse it.
         requirements.removable.clear()
@@ -148,27 +142,11 @@ def _links_to_subquery(condition: exp.In, relation: exp.Expr, bindings: Bindings
     """`(id, time) IN (SELECT ...)` needs a partner, as a join does."""
     subquery = condition.args["query"]
     values = condition.this.expressions if isinstance(condition.this, exp.Tuple) else [condition.this]
-    outputs = bindings.outputs(subquery) or []
-    names = {output.name.lower() for output in outputs if output.has_known_position}
-    if len(values) == len(outputs) == len(names):
+    outputs = bindings.outputs(subquery)
+    if len(values) == len(outputs):
         for value, output in zip(values, outputs, strict=True):
             if is_scalar(value) and bindings.only_relation_of(value) is relation:
                 yield Link(without_parentheses(value), CompareOp.EQ, column(output.name), subquery)
-
-
-def _links_of_using(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> Iterator[Link]:
-    for join in binding_joins(relation, select):
-        names = using_names(join)
-        # In an ASOF join, the last name is no equality.
-        for name in names[:-1] if join.method == "ASOF" else names:
-            on_the_left = [each for each in left_side_of(join, select) if bindings.has_column(each, name) is not False]
-            # An earlier USING may have merged several columns of this name, but the first one stands for them.
-            if not on_the_left or not bindings.has_column(on_the_left[0], name):
-                continue
-            if join.this is relation:
-                yield Link(column(name), CompareOp.EQ, column(name), on_the_left[0])
-            elif on_the_left[0] is relation:
-                yield Link(column(name), CompareOp.EQ, column(name), join.this)
 
 
 def _of_filtered_aggregates(relation: exp.Expr, select: exp.Select, bindings: Bindings) -> list[exp.Expr]:
@@ -223,18 +201,18 @@ def _passed_values(
     relation: exp.Expr, select: exp.Select, use: exp.Expr, bindings: Bindings, *, is_part: bool
 ) -> Callable[[str], exp.Expr | None]:
     """Gives the value behind a column of `use`, if that depends only on one row of the relation."""
-    outer = bindings.outputs(use) or []
-    inner = bindings.outputs(select) or []
-    if len(outer) != len(inner) or (is_part and not all(each.has_known_position for each in outer + inner)):
+    outer = bindings.outputs(use)
+    inner = bindings.outputs(select)
+    if len(outer) != len(inner):
         return lambda name: None
     if is_part and use.find(exp.Collate) is not None:
         # The collation of one part applies to the rows of all parts.
         return lambda name: None
-    groups = [[_value_in(relation, Output("", key), bindings) for key in keys] for keys in _groups_of_rows(select)]
+    groups = [[_value_in(relation, key, bindings) for key in keys] for keys in _groups_of_rows(select)]
+    items = {output.name: own.item for output, own in zip(outer, inner, strict=True)}
 
     def value_of(name: str) -> exp.Expr | None:
-        positions = [at for at, output in enumerate(outer) if output.name.lower() == name.lower()]
-        value = _value_in(relation, inner[positions[0]], bindings) if len(positions) == 1 else None
+        value = _value_in(relation, items[name], bindings)
         if value is None or not all(value in keys for keys in groups):
             return None
         return value if not is_part or _has_widest_type(value, relation, bindings) else None
@@ -252,14 +230,11 @@ def _groups_of_rows(select: exp.Select) -> Iterator[list[exp.Expr | None]]:
         yield [sort_key(key, select) for key in distinct.args["on"].expressions]
 
 
-def _value_in(relation: exp.Expr, output: Output, bindings: Bindings) -> exp.Expr | None:
-    if output.relation is relation:
-        return column(output.origin)
-    item = output.item
+def _value_in(relation: exp.Expr, item: exp.Expr | None, bindings: Bindings) -> exp.Expr | None:
     if item is None or not is_scalar(item) or bindings.only_relation_of(item) is not relation:
         return None
     value = without_parentheses(item)
-    return None if is_row(value) else unqualified(value)
+    return None if is_row(value) else value.copy()
 
 
 def _has_widest_type(value: exp.Expr, relation: exp.Expr, bindings: Bindings) -> bool:

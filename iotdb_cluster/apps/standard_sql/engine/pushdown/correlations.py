@@ -5,23 +5,19 @@ That subquery has one row for each tag, and can run first. Its times then bound 
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, have_own_stars, star_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import is_null_with, sides_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     column_in,
-    has_only,
     is_constant,
-    is_plain_star,
     is_repeatable,
     is_scalar,
-    joins_of,
-    qualified,
     relations_of,
     set_where,
-    using_names,
     where_of,
 )
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
+from iotdb_cluster.apps.standard_sql.engine.templates import has_only, qualified
 from iotdb_cluster.types.filters import CompareOp
 
 
@@ -32,7 +28,7 @@ def join_correlated_bounds(select: exp.Select, bindings: Bindings) -> None:
         if len(subqueries) != 1 or not _bounds_a_time(condition, subqueries[0], select, bindings):
             continue
         equalities = _equalities_of(subqueries[0], select, bindings)
-        if equalities and _qualify_stars(select):
+        if equalities:
             _join(subqueries[0], equalities, select, bindings)
 
 
@@ -95,25 +91,6 @@ def _is_key(node: exp.Expr, select: exp.Select, bindings: Bindings) -> bool:
     relation = bindings.only_relation_of(node)
     table = None if relation is None else bindings.table_of(relation)
     return table is not None and _listed_name(node, select, bindings) in table.keys
-
-
-def _qualify_stars(select: exp.Select) -> bool:
-    """A bare star would also show the columns of the new relation. False if it cannot be replaced."""
-    if select.find(exp.Columns, exp.PositionalColumn) is not None:
-        return False
-    if not any(isinstance(item, exp.Star) for item in select.expressions):
-        return True
-    relations = relations_of(select)
-    merges_columns = any(join.method == "NATURAL" or using_names(join) for join in joins_of(select))
-    if merges_columns or not have_own_stars(relations):
-        return False
-    if not all(is_plain_star(item) for item in select.expressions if item.is_star):
-        return False
-    items: list[exp.Expr] = []
-    for item in select.expressions:
-        items += map(star_of, relations) if isinstance(item, exp.Star) else [item]
-    select.set("expressions", items)
-    return True
 
 
 def _join(

@@ -9,6 +9,7 @@ from typing import Protocol
 import pyarrow as pa
 from sqlglot import exp
 
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_repeatable
 from iotdb_cluster.apps.standard_sql.engine.pushdown.with_queries import only_filters
 from iotdb_cluster.apps.standard_sql.engine.relations import cte_of, named_tables
@@ -31,7 +32,7 @@ class Runner(Protocol):
 
 
 def run_first(
-    query: exp.Expr, original: exp.Expr, most: int, runner: Runner, *, keeps_types: bool = False
+    query: exp.Expr, original: exp.Expr, most: int, bindings: Bindings, runner: Runner, *, keeps_types: bool = False
 ) -> pa.Table | None:
     """Run a new query that has a copy of the part `original`, with the WITH queries that this part reads."""
     needed = needed_ctes(original)
@@ -39,9 +40,9 @@ def run_first(
         return None
     for cte in needed:
         if _summarizes_tables(cte) and _is_read_outside(cte, [original, *needed]):
-            if not _replace_by_its_rows(cte, runner):
+            if not _replace_by_its_rows(cte, bindings, runner):
                 return None
-            return run_first(query, original, most, runner, keeps_types=keeps_types)
+            return run_first(query, original, most, bindings, runner, keeps_types=keeps_types)
     if needed:
         if query.args.get("with_") or not isinstance(query, exp.Select):
             return None
@@ -82,11 +83,11 @@ def _is_read_outside(cte: exp.CTE, parts: list[exp.Expr]) -> bool:
     return any(id(table) not in inside and cte_of(table) is cte for table in cte.root().find_all(exp.Table))
 
 
-def _replace_by_its_rows(cte: exp.CTE, runner: Runner) -> bool:
-    # As a subquery, it gets distinct names for its columns.
-    query = exp.Select(expressions=[exp.Star()], from_=exp.From(this=exp.Subquery(this=cte.this.copy())))
-    rows = run_first(query, cte, ROWS_MAX_COUNT, runner, keeps_types=True)
+def _replace_by_its_rows(cte: exp.CTE, bindings: Bindings, runner: Runner) -> bool:
+    # Only a SELECT can get the WITH queries that this one reads.
+    query = bindings.select_all(exp.Subquery(this=cte.this.copy()))
+    rows = run_first(query, cte, ROWS_MAX_COUNT, bindings, runner, keeps_types=True)
     if rows is None:
         return False
-    cte.set("this", exp.select(exp.Star()).from_(runner.table_for(rows), copy=False))
+    cte.set("this", bindings.select_all(runner.table_for(rows)))
     return True

@@ -5,12 +5,8 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
-    conjuncts,
-    has_only,
-    joins_of,
-    where_of,
-)
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import conjuncts, joins_of, where_of
+from iotdb_cluster.apps.standard_sql.engine.templates import has_only
 
 
 class Filter(NamedTuple):
@@ -32,9 +28,9 @@ def select_around(relation: exp.Expr) -> exp.Select | None:
 
 def _is_known(join: exp.Join) -> bool:
     return (
-        has_only(join, "this", "on", "using", "side", "kind", "method")
+        has_only(join, "this", "on", "side", "kind", "method")
         and join.kind in ("", "INNER", "OUTER", "CROSS")
-        and (join.method in ("", "NATURAL") or (join.method == "ASOF" and join.side in ("", "LEFT")))
+        and (not join.method or (join.method == "ASOF" and join.side in ("", "LEFT")))
     )
 
 

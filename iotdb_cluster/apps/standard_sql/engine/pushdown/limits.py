@@ -12,10 +12,9 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.buckets import bucket_in
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     clauses_of,
     has_independent_rows,
-    has_only,
     is_scalar,
+    moved_to,
     sort_key,
-    unqualified,
     where_of,
 )
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse
@@ -25,7 +24,7 @@ from iotdb_cluster.apps.standard_sql.engine.scans.rows import RowScan
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
-from iotdb_cluster.apps.standard_sql.engine.templates import call, column, without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import call, has_only, qualified, without_parentheses
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US, TimeRange, first_time_from
 from iotdb_cluster.types.devices import RowLimit
 from iotdb_cluster.types.precision import Precision
@@ -157,8 +156,10 @@ def _sampled_times(
     """A range at one end that has enough rows which meet the conditions. It has all times if samples find too few."""
     table = selection.table
     names = {TIME, *[table.column_named(each.name) for node in conditions for each in node.find_all(exp.Column)]}
-    query = exp.select(call("epoch_us", column(TIME))).from_(GIVEN).where(*map(unqualified, conditions))
-    query = query.order_by(exp.Ordered(this=column(TIME), desc=limit.is_newest)).limit(1).offset(limit.count - 1)
+    query = exp.select(call("epoch_us", qualified(GIVEN, TIME))).from_(GIVEN)
+    query = query.where(*[moved_to(GIVEN, each) for each in conditions])
+    query = query.order_by(exp.Ordered(this=qualified(GIVEN, TIME), desc=limit.is_newest))
+    query = query.limit(1).offset(limit.count - 1)
     columns = [name for name in table.schema.names if name in names]
     for size in [size for size in SAMPLE_ROWS if size >= limit.count]:
         sample = _sample(RowScan(selection, columns, limit=replace(limit, count=size)), statement)

@@ -11,16 +11,10 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import comparison_in
 from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import requirements_of, use_of
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
-    has_only,
-    is_scalar,
-    joins_of,
-    sort_key,
-    where_of,
-)
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_scalar, joins_of, sort_key, where_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.limits import number_in, row_count_of, time_order_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.table_uses import TableUse
-from iotdb_cluster.apps.standard_sql.engine.templates import without_parentheses
+from iotdb_cluster.apps.standard_sql.engine.templates import has_only, without_parentheses
 from iotdb_cluster.types.devices import RowLimit
 from iotdb_cluster.types.filters import CompareOp
 
@@ -41,7 +35,7 @@ def limit_of_each_device(use: TableUse) -> RowLimit | None:
     if not has_only(select, *_CLAUSES):
         return None
     choice = _of_clauses(select) or _of_row_number(use)
-    if choice is None or not all(name in use.table.keys for name in use.joined_by_name()):
+    if choice is None:
         return None
     deciding = [*where_of(select), *joins_of(select), *choice.groups]
     if not all(part is not None and use.depends_only_on_device(part) for part in deciding):

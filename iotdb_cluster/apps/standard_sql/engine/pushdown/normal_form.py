@@ -8,7 +8,6 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.correlations import join_co
 from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import (
     conjuncts,
     is_constant,
-    is_plain_star,
     is_scalar,
     joins_of,
     set_where,
@@ -25,7 +24,7 @@ def normalize(tree: exp.Expr, bindings: Bindings, statement: Statement) -> None:
     """Change the tree in place. Its result stays the same."""
     inline_with_queries(tree, bindings)
     for select in list(tree.find_all(exp.Select)):
-        _drop_star_of_exists(select)
+        _drop_columns_of_exists(select)
         _drop_needless_outer_joins(select, bindings)
     merge_subqueries(tree, bindings, statement)
     for select in list(tree.find_all(exp.Select)):
@@ -43,11 +42,11 @@ def truth_of(constant: exp.Expr, statement: Statement) -> bool | None:
     return None
 
 
-def _drop_star_of_exists(select: exp.Select) -> None:
+def _drop_columns_of_exists(select: exp.Select) -> None:
     """EXISTS needs none of the columns."""
-    is_only_star = len(select.expressions) == 1 and is_plain_star(select.expressions[0])
-    has_other_use = any(select.args.get(clause) for clause in ("distinct", "group", "order"))
-    if isinstance(select.parent, exp.Exists) and is_only_star and not has_other_use:
+    if not isinstance(select.parent, exp.Exists) or any(map(select.args.get, ("distinct", "group", "order"))):
+        return
+    if all(isinstance(item.unalias(), exp.Column) for item in select.expressions):
         select.set("expressions", [exp.alias_(exp.Literal.number(1), "one")])
 
 

@@ -10,7 +10,7 @@ from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import compared
 from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import Link
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, unqualified
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in
 from iotdb_cluster.apps.standard_sql.engine.pushdown.subqueries import constants_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.time_bounds import possible_times
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Piece, Positions, Selection
@@ -30,7 +30,7 @@ def values_for(links: Sequence[Link], table: Table) -> list[exp.Expr]:
     """What to select of the partner: a column for each link."""
     items: list[exp.Expr] = []
     for number, link in enumerate(links):
-        value = unqualified(link.other)
+        value = link.other.copy()
         if column_in(link.own, table) == TIME:
             value = call("epoch_us", cast(value, "TIMESTAMPTZ"))
         items.append(exp.alias_(value, f"<{number}>", quoted=True))

@@ -12,11 +12,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings, qualifier_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import compared
 from iotdb_cluster.apps.standard_sql.engine.pushdown.conditions import Link, Requirements, requirements_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.early_queries import ROWS_MAX_COUNT, Runner, needed_ctes, run_first
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, is_about_keys, unqualified
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, is_about_keys, moved_to
 from iotdb_cluster.apps.standard_sql.engine.pushdown.partner_rows import (
     GIVE_FIRST,
     GIVE_LAST,
@@ -29,7 +29,7 @@ from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import trend_of
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME, Table
-from iotdb_cluster.apps.standard_sql.engine.templates import call, column
+from iotdb_cluster.apps.standard_sql.engine.templates import call, column, identifier
 from iotdb_cluster.apps.standard_sql.engine.times import SECOND_US
 from iotdb_cluster.types.filters import CompareOp
 
@@ -48,9 +48,8 @@ def run_small_sides(tree: exp.Expr, bindings: Bindings, statement: Statement, ru
     tried: list[exp.Expr] = []
     while len(tried) < _RUNS_MAX_COUNT:
         required = _Required(bindings)
-        with bindings.remembering():
-            promising = _promising(tree, required, bindings, statement)
-            untried = [each for each in promising if not any(each is old for old in tried)]
+        promising = _promising(tree, required, bindings, statement)
+        untried = [each for each in promising if not any(each is old for old in tried)]
         if not untried:
             return
         partner = min(untried, key=lambda relation: _likely_size(relation, required, bindings))
@@ -65,9 +64,9 @@ def with_partners(
     for partner, own_links in _by_partner(_usable(links, use.table, use.statement)):
         if not _reads_tables(partner, use.bindings):
             query = _select_from(partner, values_for(own_links, use.table), use.bindings)
-            rows = (
-                run_first(query, partner, ROWS_MAX_COUNT, runner) if use.bindings.is_self_contained(partner) else None
-            )
+            rows = None
+            if use.bindings.is_self_contained(partner):
+                rows = run_first(query, partner, ROWS_MAX_COUNT, use.bindings, runner)
             if rows is not None:
                 selection = bounded_by_rows(selection, own_links, rows, use.statement)
             continue
@@ -169,21 +168,20 @@ def _likely_size(relation: exp.Expr, required: _Required, bindings: Bindings) ->
 def _replace_by_its_rows(partner: exp.Expr, bindings: Bindings, runner: Runner) -> None:
     table = bindings.table_of(partner)
     if table is None:
-        query = _select_from(partner, [exp.Star()], bindings)
+        query = _select_from(partner, [column(output.name) for output in bindings.outputs(partner)], bindings)
         most = ROWS_MAX_COUNT
     else:
         assert isinstance(partner, exp.Table)
         query = _select_from(partner, [column(name) for name in needed_columns(partner, table)], bindings)
         most = TABLE_ROWS_MAX_COUNT
-    rows = run_first(query, partner, most, runner, keeps_types=True)
+    rows = run_first(query, partner, most, bindings, runner, keeps_types=True)
     if rows is None:
         return
     node = runner.table_for(rows)
     if isinstance(partner.parent, exp.In):
-        partner.set("this", exp.select(exp.Star()).from_(node, copy=False))
+        partner.set("this", bindings.select_all(node))
         return
-    if name := qualifier_of(partner):
-        node.set("alias", exp.TableAlias(this=exp.to_identifier(name, quoted=True)))
+    node.set("alias", exp.TableAlias(this=identifier(partner.alias)))
     partner.replace(node)
 
 
@@ -194,9 +192,13 @@ def _select_from(partner: exp.Expr, items: list[exp.Expr], bindings: Bindings) -
         alias = relation.args.get("alias")
         relation = relation.this if isinstance(relation.this, exp.Subquery) else exp.Table(this=relation.this)
         relation.set("alias", alias)
-    query = exp.Select(expressions=items, from_=exp.From(this=relation))
-    conditions = requirements_of(partner, bindings).conditions
-    return query.where(*map(unqualified, conditions), copy=False) if conditions else query
+    name = bindings.rename(relation)
+    if isinstance(relation.unnest(), exp.Values):
+        # After IN, VALUES has no alias that would name its columns.
+        relation.args["alias"].set("columns", [identifier(output.name) for output in bindings.outputs(partner)])
+    query = exp.Select(expressions=[moved_to(name, item) for item in items], from_=exp.From(this=relation))
+    conditions = [moved_to(name, condition) for condition in requirements_of(partner, bindings).conditions]
+    return query.where(*conditions, copy=False) if conditions else query
 
 
 def _reads_tables(partner: exp.Expr, bindings: Bindings) -> bool:
@@ -219,8 +221,6 @@ def _origin_of(relation: exp.Expr, value: exp.Expr, bindings: Bindings) -> tuple
         name = table.column_named(value.name)
         return (relation, table, name) if name is not None and name in table.keys else None
     output = bindings.output(relation, value.name)
-    if output is not None and output.relation is not None:
-        return _origin_of(output.relation, column(output.origin), bindings)
     if output is None or not isinstance(output.item, exp.Column):
         return None
     inner = bindings.relation_of(output.item)

@@ -11,13 +11,13 @@ from sqlglot import exp
 from iotdb_cluster.apps.standard_sql.engine.meanings.expression_types import plain_type
 from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import TEXT
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import Comparison, comparison_in
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, is_about_keys, unqualified
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import column_in, is_about_keys, moved_to
 from iotdb_cluster.apps.standard_sql.engine.pushdown.time_bounds import exact_times, possible_times
 from iotdb_cluster.apps.standard_sql.engine.pushdown.value_tests import count_tests, tests_for
 from iotdb_cluster.apps.standard_sql.engine.scans.selection import Positions, Selection
 from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import Table
-from iotdb_cluster.apps.standard_sql.engine.templates import column
+from iotdb_cluster.apps.standard_sql.engine.templates import qualified
 from iotdb_cluster.types.devices import SCAN_MAX_TESTS
 from iotdb_cluster.types.filters import CompareOp
 
@@ -82,9 +82,9 @@ def _devices_with(conditions: Sequence[exp.Expr], table: Table, statement: State
         return pa.table({position: np.arange(len(table.devices)), **table.keys})
 
     query = exp.Select(
-        expressions=[column(position)],
+        expressions=[qualified(GIVEN, position)],
         from_=exp.From(this=exp.table_(GIVEN)),
-        where=exp.Where(this=exp.and_(*map(unqualified, conditions), copy=False)),
+        where=exp.Where(this=exp.and_(*[moved_to(GIVEN, each) for each in conditions], copy=False)),
     )
     rows = statement.evaluate_once(query, keys, table.version)
     return None if rows is None else np.array(sorted(row[0] for row in rows), np.int64)

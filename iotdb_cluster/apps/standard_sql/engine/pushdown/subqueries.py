@@ -11,9 +11,8 @@ from iotdb_cluster.apps.standard_sql.engine.meanings.type_names import name_of
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
 from iotdb_cluster.apps.standard_sql.engine.pushdown.comparisons import has_cast_to_real
 from iotdb_cluster.apps.standard_sql.engine.pushdown.early_queries import Runner, run_first
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import has_only
 from iotdb_cluster.apps.standard_sql.engine.statement import INEXACT_MARK
-from iotdb_cluster.apps.standard_sql.engine.templates import cast
+from iotdb_cluster.apps.standard_sql.engine.templates import cast, has_only
 
 _LIST_MAX_LENGTH = 1_000
 _STRING_MAX_LENGTH = 1_000
@@ -39,7 +38,7 @@ def replace_subqueries(tree: exp.Expr, bindings: Bindings, runner: Runner) -> No
 
 
 def _values_of(node: exp.Subquery, most: int, bindings: Bindings, runner: Runner) -> list[exp.Expr] | None:
-    rows = run_first(node.this.copy(), node, most, runner) if bindings.is_self_contained(node) else None
+    rows = run_first(node.this.copy(), node, most, bindings, runner) if bindings.is_self_contained(node) else None
     return None if rows is None or _mixes_real_and_integer(node, rows.schema, bindings) else constants_of(rows)
 
 

@@ -9,11 +9,11 @@ import pyarrow as pa
 from numpy.typing import NDArray
 from sqlglot import exp
 
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import unqualified
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import moved_to
 from iotdb_cluster.apps.standard_sql.engine.pushdown.trends import QUARTER_US, Trend
 from iotdb_cluster.apps.standard_sql.engine.statement import GIVEN, Statement
 from iotdb_cluster.apps.standard_sql.engine.tables import TIME
-from iotdb_cluster.apps.standard_sql.engine.templates import call, column
+from iotdb_cluster.apps.standard_sql.engine.templates import call, qualified
 from iotdb_cluster.apps.standard_sql.engine.times import DAY_US, HOUR_US, SECOND_US, TIMESTAMPTZ, TimeRange
 from iotdb_cluster.apps.standard_sql.engine.zones import REGULAR_SINCE_US
 
@@ -46,8 +46,8 @@ class _Search:
     def __init__(self, condition: exp.Expr, statement: Statement, *, sign: int) -> None:
         self.sign = sign
         self._statement = statement
-        first = (exp.Min if sign > 0 else exp.Max)(this=call("epoch_us", column(TIME)))
-        self._query = exp.select(first).from_(GIVEN).where(unqualified(condition))
+        first = (exp.Min if sign > 0 else exp.Max)(this=call("epoch_us", qualified(GIVEN, TIME)))
+        self._query = exp.select(first).from_(GIVEN).where(moved_to(GIVEN, condition))
 
     def first_start(self) -> int | None:
         """A position such that the condition fails just before it. None if it holds from the start, or is refused."""

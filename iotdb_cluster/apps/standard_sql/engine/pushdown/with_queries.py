@@ -3,9 +3,9 @@
 from sqlglot import exp
 
 from iotdb_cluster.apps.standard_sql.engine.pushdown.bindings import Bindings
-from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import has_only, is_repeatable, is_scalar, where_of
+from iotdb_cluster.apps.standard_sql.engine.pushdown.expressions import is_repeatable, is_scalar, where_of
 from iotdb_cluster.apps.standard_sql.engine.relations import cte_of
-from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.templates import has_only
 
 
 def inline_with_queries(tree: exp.Expr, bindings: Bindings) -> None:
@@ -19,7 +19,7 @@ def inline_with_queries(tree: exp.Expr, bindings: Bindings) -> None:
             if not uses or (len(uses) > 1 and not only_filters(cte.this)):
                 continue
             if all(_can_move_to(use, cte, bindings) for use in uses):
-                _inline(cte, uses, bindings)
+                _inline(cte, uses)
         if not clause.expressions:
             clause.pop()
 
@@ -35,31 +35,13 @@ def only_filters(query: exp.Expr) -> bool:
 
 
 def _can_move_to(use: exp.Table, cte: exp.CTE, bindings: Bindings) -> bool:
-    """True if each name in the WITH query means the same in its new place, and its rows are the same in each run."""
+    """True if the rows of a WITH query are the same in each run, and in each place."""
     if not has_only(use, "this", "alias") or not isinstance(use.parent, exp.From | exp.Join):
         return False
-    if not isinstance(cte.this, exp.Query) or not is_repeatable(cte.this) or not bindings.is_self_contained(cte):
-        return False
-    # DuckDB lets a WITH query have more names than columns, but not a subquery.
-    if cte.alias_column_names and (use.alias_column_names or bindings.outputs(use) is None):
-        return False
-    own = {id(inner) for inner in cte.this.find_all(exp.CTE)}
-    for node in cte.this.find_all(exp.Table):
-        is_bare_name = isinstance(node.this, exp.Identifier) and not node.db
-        if not is_bare_name or id(cte_of(node)) in own or isinstance(bindings.source_of(node), Table):
-            continue
-        namesake = exp.Table(this=node.this.copy())
-        namesake.parent = use.parent
-        if cte_of(namesake) is not cte_of(node):
-            return False
-    return True
+    return isinstance(cte.this, exp.Query) and is_repeatable(cte.this) and bindings.is_self_contained(cte)
 
 
-def _inline(cte: exp.CTE, uses: list[exp.Table], bindings: Bindings) -> None:
-    for node in cte.this.find_all(exp.Table):
-        if isinstance(table := bindings.source_of(node), Table):
-            # In its new place, the bare name could be that of a WITH query.
-            node.set("db", exp.to_identifier(table.schema_name, quoted=True))
+def _inline(cte: exp.CTE, uses: list[exp.Table]) -> None:
     for use in uses:
         columns = use.alias_column_names or cte.alias_column_names
         alias = exp.TableAlias(

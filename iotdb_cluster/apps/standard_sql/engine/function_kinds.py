@@ -1,0 +1,69 @@
+"""Tells what kind of function a call has: a pure one, a random one, or an aggregate.
+
+sqlglot has classes for the functions that it knows. DuckDB's own list answers for the others.
+"""
+
+from contextlib import closing
+from functools import cache
+from typing import NamedTuple
+
+import duckdb
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.templates import function_name
+
+_TRANSLATED_FUNCTIONS = frozenset(
+    {"date_bin", "date_part", "date_trunc", "time_bucket", "to_char", "to_date", "to_timestamp", "timezone"}
+    | {"make_date", "make_timestamptz", "epoch_ms", "btrim", "make_interval", "substr", "unhex"}
+)
+"""These are pure, too. DuckDB lacks them, or they are so usual that they should not wait for its list."""
+
+_FUNCTIONS_OF_DUCKDB = (
+    "SELECT DISTINCT function_name, len(parameters), function_type, stability FROM duckdb_functions()"
+)
+
+
+class _DuckFunctions(NamedTuple):
+    pure: frozenset[tuple[str, int]]
+    """Each with its number of arguments. A macro may hide an aggregate, so none is among them."""
+    volatile: frozenset[str]
+    aggregates: frozenset[str]
+
+
+def is_pure(function: exp.Anonymous) -> bool:
+    """True if a function that sqlglot does not know is scalar, and gives the same result for the same arguments."""
+    name = function_name(function)
+    return name in _TRANSLATED_FUNCTIONS or (name, len(function.expressions)) in _duck_functions().pure
+
+
+def has_random_part(expression: exp.Expr) -> bool:
+    """True if two copies of an expression may have different values in one row."""
+    for part in expression.find_all(exp.Rand, exp.Uuid, exp.Anonymous):
+        if not isinstance(part, exp.Anonymous):
+            return True
+        if not is_pure(part) and function_name(part) in _duck_functions().volatile:
+            return True
+    return False
+
+
+def is_aggregate(node: exp.Expr) -> bool:
+    """True for the call of an aggregate, and for its FILTER or WITHIN GROUP. With OVER, it is a window function."""
+    if isinstance(node, exp.Anonymous):
+        is_call = not is_pure(node) and function_name(node) in _duck_functions().aggregates
+    else:
+        is_call = isinstance(node, exp.AggFunc | exp.List | exp.Filter | exp.WithinGroup)
+    while isinstance(node.parent, exp.Filter | exp.IgnoreNulls | exp.RespectNulls) and node.arg_key == "this":
+        node = node.parent
+    return is_call and not (isinstance(node.parent, exp.Window) and node.arg_key == "this")
+
+
+@cache
+def _duck_functions() -> _DuckFunctions:
+    with closing(duckdb.connect(config={"threads": 1, "enable_external_access": False})) as connection:
+        rows = connection.execute(_FUNCTIONS_OF_DUCKDB).fetchall()
+    volatile = frozenset(name for name, _, _, stability in rows if stability == "VOLATILE")
+    not_scalar = {name for name, _, kind, _ in rows if kind != "scalar"}
+    changing = {(name, count) for name, count, _, stability in rows if stability != "CONSISTENT"}
+    scalar = {(name, count) for name, count, _, _ in rows if name not in volatile and name not in not_scalar}
+    aggregates = frozenset(name for name, _, kind, _ in rows if kind == "aggregate")
+    return _DuckFunctions(frozenset(scalar - changing), volatile, aggregates)

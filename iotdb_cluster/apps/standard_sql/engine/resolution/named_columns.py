@@ -1,0 +1,95 @@
+"""The columns of one table or query, and which of them a name means."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+import pyarrow as pa
+
+from iotdb_cluster.apps.standard_sql.engine.names import Names, Written, ambiguous
+from iotdb_cluster.apps.standard_sql.errors import SqlState
+
+
+class Spelling(Enum):
+    """A name is looked up everywhere with its exact spelling. Another case counts only if that finds nothing."""
+
+    EXACT = auto()
+    ANY_CASE = auto()
+
+    def matches(self, name: str, written: Written) -> bool:
+        return name == written.text if self is Spelling.EXACT else name.lower() == written.text.lower()
+
+
+class NamedColumn(NamedTuple):
+    """A column of a table or a query."""
+
+    name: str
+    """The name by which the query knows it."""
+    key: str
+    """Its name in the resolved tree. The two differ only if another column of the relation has the same `name`."""
+    type: pa.DataType | None = None
+    """Known only for the columns of tables, and where queries pass them on."""
+    needs_no_quotes: bool = False
+    """True if a user's table has given the name. Without quotes, each case is then its exact spelling."""
+    table_names: Names | None = None
+    """The names of all columns of that table, if only stars have passed this one on. They may collide."""
+
+
+class NamedColumns:
+    """The columns of a relation, in their order."""
+
+    def __init__(self, columns: Sequence[NamedColumn]) -> None:
+        self.all = columns
+        self._positions: dict[str, list[int]] = defaultdict(list)
+        for at, column in enumerate(columns):
+            self._positions[column.name.lower()].append(at)
+        self._table_names = {column.table_names for column in columns if column.table_names is not None}
+
+    def find(self, written: Written, spelling: Spelling) -> list[int]:
+        """The positions of the columns that a name means. Raises `PgError` if series compete for the name."""
+        lower = written.text.lower()
+        similar = self._positions.get(lower, [])
+        exact = [at for at in similar if self.all[at].name == written.text]
+        is_alias = any(self.all[at].table_names is None for at in exact)
+        contested = [names for names in self._table_names if lower in names.contested]
+        if contested and not is_alias:
+            listed = {(names, _listed_name(written, names)) for names in contested}
+            meant = [at for at, column in enumerate(self.all) if (column.table_names, column.name) in listed]
+            return meant + [at for at in similar if self.all[at].table_names not in contested]
+        if contested:
+            return [at for at in exact if self.all[at].table_names not in contested]
+        if spelling is Spelling.ANY_CASE:
+            return similar
+        return exact or [at for at in similar if self.all[at].needs_no_quotes and not written.is_quoted]
+
+
+def columns_of_schema(schema: pa.Schema, table_names: Names | None = None) -> NamedColumns:
+    """Only a user's table has `table_names`."""
+    is_users = table_names is not None
+    return NamedColumns([NamedColumn(field.name, field.name, field.type, is_users, table_names) for field in schema])
+
+
+def with_unique_keys(columns: Sequence[NamedColumn]) -> NamedColumns:
+    """Give each column its name as its key. A second `time` gets `time_1`, as it would from DuckDB."""
+    names = {column.name.lower() for column in columns}
+    repeats: dict[str, int] = {}
+    keyed = []
+    for column in columns:
+        key = column.name
+        lower = key.lower()
+        is_repeated = lower in repeats
+        repeats.setdefault(lower, 0)
+        while is_repeated and key.lower() in names:
+            repeats[lower] += 1
+            key = f"{column.name}_{repeats[lower]}"
+        names.add(key.lower())
+        keyed.append(column if key == column.key else column._replace(key=key))
+    return NamedColumns(keyed)
+
+
+def _listed_name(written: Written, names: Names) -> str:
+    found = names.meanings(written)
+    if len(found) > 1:
+        raise ambiguous("column reference", written, list(map(names.choice, found)), SqlState.AMBIGUOUS_COLUMN)
+    return names.listed[found[0]]

@@ -1,0 +1,191 @@
+"""Resolves the names in an expression.
+
+A name means the first of these that exists. Each is looked for from the innermost SELECT outwards.
+
+1. A column with the exact spelling, which is PostgreSQL's rule.
+2. A column in another case.
+3. As in DuckDB: a column of an earlier relation without LATERAL, or the alias of a selected expression.
+4. A whole row. It comes before an alias where it is counted, aggregated or tested for null.
+
+Any other name stays as it is, and DuckDB refuses it.
+"""
+
+from collections.abc import Iterator
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.function_kinds import has_random_part, is_aggregate
+from iotdb_cluster.apps.standard_sql.engine.names import Written
+from iotdb_cluster.apps.standard_sql.engine.resolution.named_columns import Spelling
+from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import Relation, Value, only_value
+from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution, Scope, Selected, written_name
+from iotdb_cluster.apps.standard_sql.engine.resolution.whole_rows import expects_row, replace_whole_row
+from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.templates import identifier
+from iotdb_cluster.apps.standard_sql.errors import PgError, SqlState
+
+_COPIED_NODES_MAX_COUNT = 20_000
+"""Each alias that uses the one before it twice doubles the copies. DuckDB gets further aliases as they are."""
+
+_WITH_OWN_NAMES = (exp.Columns, exp.Comprehension)
+"""These forms of DuckDB find or define names by themselves."""
+
+
+def resolve_expression(root: exp.Expr, scope: Scope, resolution: Resolution) -> None:
+    """Change an expression or a clause in place. It must have a parent, because it may be replaced."""
+    pending = [root]
+    while pending:
+        node = pending.pop()
+        if isinstance(node, exp.Column):
+            resolve_column(node, scope, resolution)
+        elif isinstance(node, exp.Query | exp.Values):
+            resolution.resolve_query(node, scope)
+        elif isinstance(node, _WITH_OWN_NAMES):
+            resolution.is_complete = False
+        elif isinstance(node, exp.Star):
+            resolution.is_complete &= isinstance(node.parent, exp.Count)
+        else:
+            _mark_column_before_call(node)
+            pending += reversed(list(node.iter_expressions()))
+
+
+def resolve_column(column: exp.Column, scope: Scope, resolution: Resolution) -> Value | None:
+    """Returns what the name stands for, if that is a column."""
+    if column.table:
+        return _resolve_qualified(column, scope, resolution)
+    written = written_name(column.this)
+    for spelling in Spelling:
+        if (value := resolve_as_column(column, scope, spelling)) is not None:
+            return value
+    if not all(each.names.is_known for each in scope.outwards()):
+        resolution.is_complete = False
+        return None
+    relation = next(_relations_named(written, scope), None)
+    if relation is None or not expects_row(column):
+        for each in scope.outwards():
+            for spelling in Spelling:
+                if values := each.neighbours.find(written, spelling):
+                    return _put_value(column, only_value(values, written))
+            if (item := each.aliased(written)) is not None:
+                put_selected(column, item, resolution, is_in_subquery=each is not scope)
+                return None
+    if relation is None or not relation.is_known:
+        resolution.is_complete = False
+    else:
+        replace_whole_row(column, relation, resolution)
+    return None
+
+
+def resolve_as_column(column: exp.Column, scope: Scope, spelling: Spelling) -> Value | None:
+    """Resolve a name without a table if a column of this SELECT, or of one around it, has this spelling."""
+    written = written_name(column.this)
+    for each in scope.outwards():
+        if values := each.names.find(written, spelling):
+            value = only_value(values, written)
+            expression = column.replace(value.expression())
+            if each.shadowed is not None and (item := each.aliased(written)) is not None:
+                each.shadowed.append((expression, item))
+            return value
+    return None
+
+
+def put_selected(node: exp.Expr, item: Selected, resolution: Resolution, *, is_in_subquery: bool) -> None:
+    """Replace a use of an alias by a copy of its expression. If the copy could differ, leave the alias to DuckDB."""
+    parts = list(item.value.walk())
+    resolution.copied_count += len(parts)
+    would_move = is_in_subquery and any(isinstance(part, exp.Window) or is_aggregate(part) for part in parts)
+    if would_move or has_random_part(item.value) or resolution.copied_count > _COPIED_NODES_MAX_COUNT:
+        resolution.is_complete = False
+        node.replace(exp.Column(this=identifier(item.column.name)))
+    else:
+        node.replace(item.value.copy() if isinstance(item.value, exp.Column) else exp.paren(item.value))
+
+
+def relation_before(column: exp.Column, scope: Scope, resolution: Resolution) -> Relation | None:
+    """The relation of `press.power` or `works.press.*`."""
+    written = written_name(column.args["table"])
+    named = _relations_named(written, scope)
+    if column.db:
+        table = resolution.find_table(exp.Table(this=column.args["table"].copy(), db=column.args["db"].copy()))
+        if isinstance(table, Table):
+            return _reader_of(table, named, column)
+    nearest = next(named, None)
+    if nearest is None:
+        return None
+    namesakes = [each for each in named if each.name == nearest.name and _are_neighbours(each, nearest)]
+    if not namesakes:
+        return nearest
+    name = written_name(column.this)
+    holders = [each for each in (nearest, *namesakes) if column.is_star or each.find(name, Spelling.ANY_CASE)]
+    if len(holders) > 1:
+        text = f'table reference "{written.text}" is ambiguous: give the tables different aliases with AS'
+        raise PgError(SqlState.AMBIGUOUS_ALIAS, text)
+    return next(iter(holders), nearest)
+
+
+def _resolve_qualified(column: exp.Column, scope: Scope, resolution: Resolution) -> Value | None:
+    relation = relation_before(column, scope, resolution)
+    if relation is None:
+        _resolve_member(column, scope, resolution)
+        return None
+    if column.is_star and relation.is_known:
+        replace_whole_row(column, relation, resolution)
+        return None
+    for spelling in Spelling:
+        if values := relation.find(written_name(column.this), spelling):
+            return _put_value(column, values[0])
+    resolution.is_complete = False
+    column.replace(exp.Column(this=column.this, table=identifier(relation.alias)))
+    return None
+
+
+def _resolve_member(column: exp.Column, scope: Scope, resolution: Resolution) -> None:
+    """In DuckDB, `point.x` may also be the member of a structure in the column `point`."""
+    holder = exp.Paren(this=exp.Column(this=column.args["table"].copy()))
+    is_member = not column.db and not column.is_star
+    if is_member and any(resolve_as_column(holder.this, scope, spelling) for spelling in Spelling):
+        column.replace(exp.Dot(this=holder, expression=column.this))
+    else:
+        resolution.is_complete = False
+
+
+def _put_value(column: exp.Column, value: Value) -> Value:
+    column.replace(value.expression())
+    return value
+
+
+def _relations_named(written: Written, scope: Scope) -> Iterator[Relation]:
+    """The nearest comes first, and those with the exact spelling come before the others."""
+    scopes = []
+    around: Scope | None = scope
+    while around is not None:
+        scopes.append(around)
+        around = around.outer
+    visible = [relation for each in scopes for relation in each.names.relations]
+    visible += [relation for each in scopes for relation in each.neighbours.relations]
+    yield from (relation for relation in visible if relation.name == written.text)
+    others = (relation for relation in visible if relation.name != written.text)
+    yield from (relation for relation in others if Spelling.ANY_CASE.matches(relation.name, written))
+
+
+def _are_neighbours(one: Relation, other: Relation) -> bool:
+    return one.node.parent_select is other.node.parent_select
+
+
+def _reader_of(table: Table, relations: Iterator[Relation], column: exp.Column) -> Relation:
+    for relation in relations:
+        if relation.table is table:
+            return relation
+    text = f'missing FROM-clause entry for table "{column.db}.{column.table}": if it has an alias, write that'
+    raise PgError(SqlState.UNDEFINED_TABLE, text)
+
+
+def _mark_column_before_call(node: exp.Expr) -> None:
+    """In DuckDB's `flow.round(1)`, sqlglot takes `flow` for a schema."""
+    if not isinstance(node, exp.Dot) or not isinstance(node.expression, exp.Func):
+        return
+    names = list(node.this.flatten()) if isinstance(node.this, exp.Dot) else [node.this]
+    is_name = len(names) <= 2 and all(isinstance(name, exp.Identifier) for name in names)
+    if is_name and node.find_ancestor(exp.Lambda) is None:
+        column = exp.Column(this=names[-1], table=names[0] if len(names) == 2 else None)
+        node.set("this", exp.Paren(this=column))

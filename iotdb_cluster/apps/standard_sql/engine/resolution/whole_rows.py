@@ -1,0 +1,83 @@
+"""Writes out the name of a whole row, as in `count(alarm)` or `to_json(a.*)`.
+
+Where an outer join has found no row, the whole row is null. DuckDB would make a structure of nulls, which counts.
+"""
+
+from sqlglot import exp
+
+from iotdb_cluster.apps.standard_sql.engine.meanings.rows import ROW_TEXT
+from iotdb_cluster.apps.standard_sql.engine.resolution.namespaces import Relation
+from iotdb_cluster.apps.standard_sql.engine.resolution.scopes import Resolution
+from iotdb_cluster.apps.standard_sql.engine.tables import Table
+from iotdb_cluster.apps.standard_sql.engine.templates import call, function_name, identifier, qualified
+
+_PRESENCE = "<is present>"
+
+
+def expects_row(column: exp.Expr) -> bool:
+    """True in a place where a whole row is likely."""
+    return isinstance(_user_of(column), exp.AggFunc | exp.Distinct | exp.Is)
+
+
+def replace_whole_row(column: exp.Column, relation: Relation, resolution: Resolution) -> None:
+    """`column` is `name` or `name.*`, inside an expression. The columns of the relation must be known."""
+    user = _user_of(column)
+    is_null_test = isinstance(user, exp.Is) and isinstance(user.expression, exp.Null)
+    if isinstance(user, exp.Count):
+        column.replace(_presence_of(relation, resolution))
+    elif is_null_test and isinstance(relation.table, Table) and not user.args.get("negate"):
+        # A row is null if all its columns are, and each row of a user's table has a time.
+        column.replace(_presence_of(relation, resolution))
+    elif is_null_test:
+        column.replace(exp.Tuple(expressions=_columns_of(relation)))
+    elif column.is_star and column.parent is user and (isinstance(user, exp.Tuple) or function_name(user) == "row"):
+        members = [_columns_of(relation) if each is column else [each] for each in user.expressions]
+        user.set("expressions", [member for some in members for member in some])
+    else:
+        row = call(ROW_TEXT, *_columns_of(relation)) if _becomes_text(user) else _structure_of(relation)
+        is_present = exp.Is(this=_presence_of(relation, resolution), expression=exp.Null(), negate=True)
+        column.replace(exp.Paren(this=exp.Case(ifs=[exp.If(this=is_present, true=row)])))
+
+
+def _user_of(column: exp.Expr) -> exp.Expr:
+    """The expression or the SELECT that gets the value."""
+    user = column.parent
+    while isinstance(user, exp.Paren | exp.Alias) and user.parent is not None:
+        user = user.parent
+    assert user is not None
+    return user
+
+
+def _becomes_text(user: exp.Expr) -> bool:
+    """True for a column of the result, too. DuckDB has another text for a structure than PostgreSQL for a row."""
+    if isinstance(user, exp.Select):
+        return user.parent is None
+    is_cast = isinstance(user, exp.Cast) and user.to.is_type(*exp.DataType.TEXT_TYPES)
+    return is_cast or isinstance(user, exp.DPipe | exp.Concat)
+
+
+def _structure_of(relation: Relation) -> exp.Expr:
+    members = [exp.PropertyEQ(this=each.this.copy(), expression=each) for each in _columns_of(relation)]
+    return exp.Struct(expressions=members)
+
+
+def _columns_of(relation: Relation) -> list[exp.Expr]:
+    return [value.expression() for value in relation.values()]
+
+
+def _presence_of(relation: Relation, resolution: Resolution) -> exp.Expr:
+    """A column that is null only where the row is missing. If the relation has none, a subquery around it adds one."""
+    if relation.presence_key is None:
+        inner = relation.node
+        joins = inner.args.get("joins")
+        outer = inner.replace(exp.Subquery(alias=exp.TableAlias(this=identifier(relation.alias))))
+        inner_alias = resolution.new_alias(relation.name)
+        inner.args["alias"].set("this", identifier(inner_alias))
+        inner.set("joins", None)
+        items: list[exp.Expr] = [qualified(inner_alias, value.column.key) for value in relation.values()]
+        items.append(exp.Alias(this=exp.true(), alias=identifier(_PRESENCE)))
+        outer.set("this", exp.Select(expressions=items, from_=exp.From(this=inner)))
+        outer.set("joins", joins)
+        relation.node = outer
+        relation.presence_key = _PRESENCE
+    return qualified(relation.alias, relation.presence_key)
