@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 
 from iotdb_cluster.client.connections.logins import Login
 from iotdb_cluster.client.connections.statuses import check, had_no_effect, typed
-from iotdb_cluster.client.encoding.pages import Column, Page, decode_rows, decode_series, joined, side_by_side
+from iotdb_cluster.client.encoding.pages import AS_BYTES, Column, Page, decode_rows, decode_series, joined, side_by_side
 from iotdb_cluster.client.tables.arrow import TYPE_NAME
 from iotdb_cluster.errors import (
     ClusterError,
@@ -30,7 +30,7 @@ from iotdb_cluster.pending import Pending
 from iotdb_cluster.protocol.wire import structs
 from iotdb_cluster.storage.columns.arrow_arrays import ARROW
 from iotdb_cluster.types.precision import Precision
-from iotdb_cluster.types.schema import DataType
+from iotdb_cluster.types.schema import DataType, LogicalType
 
 if TYPE_CHECKING:
     from pandas import DataFrame
@@ -61,6 +61,8 @@ class Result:
     `columns` are the labels without the time, with the `types` in the same order; a label may occur twice. Iteration
     gives rows: tuples with a value for each column, or None. If `has_time` is True, the first value is the
     time: a number of `precision`, usually milliseconds, since 1970 UTC.
+
+    A BLOB is a string if it is UTF-8, and otherwise `bytes`. One such value makes its column in an Arrow table binary.
 
     Without alignment (DISABLE ALIGN) each series has its own pages, so all rows are fetched before the first one is
     returned.
@@ -224,7 +226,7 @@ class Result:
         return self._time if data_type is DataType.INT64 and _NAMES_TIME.fullmatch(label) else ARROW[data_type]
 
     def _all_pages(self) -> Iterator[Page]:
-        errors = "surrogateescape" if self.keeps_bytes else "replace"
+        errors = self._decoding_errors()
         if self._is_aligned:
             for answer in self._answers():
                 page = decode_rows(answer.queryDataSet, self._distinct, errors) if answer.queryDataSet else None
@@ -235,6 +237,13 @@ class Result:
         series = [joined(pages, [kind]) for *pages, kind in zip(*parts, self._distinct, strict=True)]
         if page := side_by_side(series):
             yield page.select(self._places)
+
+    def _decoding_errors(self) -> list[str]:
+        """For each distinct column, what becomes of values that are not UTF-8."""
+        if self.keeps_bytes:
+            return ["surrogateescape"] * len(self._distinct)
+        type_names = dict(zip(self.columns, self.type_names, strict=True))
+        return [AS_BYTES if name == LogicalType.BLOB.name else "replace" for name in type_names.values()]
 
     def _answers(self) -> Iterator[Any]:
         """All answers. The next one is requested before the present one is used."""
@@ -294,8 +303,10 @@ def _arrow(column: Column, kind: pa.DataType) -> pa.Array:
         return pa.array(column.values, pa.int64(), mask=mask).cast(kind)
     try:
         return pa.array(column.values, kind, mask=mask, from_pandas=False)
-    except UnicodeEncodeError:
-        texts = [None if text is None else text.encode("utf-8", "surrogateescape") for text in column.to_list()]
+    except (UnicodeEncodeError, pa.ArrowInvalid):
+        texts = [
+            text.encode("utf-8", "surrogateescape") if isinstance(text, str) else text for text in column.to_list()
+        ]
         return pa.array(texts, pa.binary())
 
 

@@ -15,6 +15,7 @@ import pytest
 
 from iotdb_cluster.client import result as results
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.arrow import with_blob_texts
 from iotdb_cluster.errors import CommandRefused, RequestError, RowsRefused, StatusError, ValueRefused
 from iotdb_cluster.protocol.rpc.caller import ThriftClient
 from iotdb_cluster.protocol.wire.idl import STRUCTS
@@ -434,3 +435,23 @@ def test_pandas_is_asked_for_by_name_where_it_is_missing(monkeypatch: pytest.Mon
     monkeypatch.setattr(results, "import_module", missing)
     with pytest.raises(CommandRefused, match="this needs pandas: pip install pandas"):
         results.import_optional("pandas")
+
+
+def test_a_blob_that_is_no_text_comes_as_bytes(node: RunningNode) -> None:
+    with Session([node.client_address], dialect="current") as session:
+        session.execute("CREATE TIMESERIES root.blobs.plc.raw BLOB")
+        session.execute("INSERT INTO root.blobs.plc(time, raw) VALUES (1, 'grün'), (2, X'01ff80')")
+        select = "SELECT raw FROM root.blobs.plc"
+        assert [(1, "grün"), (2, b"\x01\xff\x80")] == list(session.query(select))
+        table = session.query(select).to_arrow()
+        assert ["grün".encode(), b"\x01\xff\x80"] == table.column(1).to_pylist()
+        assert ["grün", "0x01ff80"] == with_blob_texts(table).column(1).to_pylist()
+        assert ["grün"] == session.query(f"{select} WHERE time = 1").to_arrow().column(1).to_pylist()
+
+
+def test_a_value_of_a_wrong_type_refuses_only_its_row_of_an_insert(node: RunningNode) -> None:
+    with Session([node.client_address], dialect="current") as session:
+        session.execute("CREATE TIMESERIES root.quoted.d.n INT32")
+        with pytest.raises(StatusError, match="data type is not consistent"):
+            session.execute("INSERT INTO root.quoted.d(time, m, n) VALUES (1, 1.5, 1), (2, 2.5, '2'), (3, 3.5, null)")
+        assert [(1, 1.5, 1), (3, 3.5, None)] == list(session.query("SELECT m, n FROM root.quoted.d"))

@@ -198,9 +198,7 @@ def drawn(
     if query.windows or not is_aggregated:
         orders = ORDERS if parts == "DEVICE" else ORDERS[:2] if not parts else ORDERS[:1]
         query = replace(query, fill=draw.choice(("", "previous", "linear")), order=draw.choice(orders))
-    if parts == "TAGS":
-        return query
-    if draw.random() < 0.3:
+    if parts != "TAGS" and draw.random() < 0.3:
         query = replace(query, limit=(draw.randint(1, 20), draw.choice((1, 5))))
     if draw.random() < 0.3:
         return query

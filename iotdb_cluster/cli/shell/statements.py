@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pyarrow as pa
 from rich.console import Console
 
 from iotdb_cluster.apps.import_export.exporter.formats import PARQUET, WRITERS
@@ -18,6 +19,7 @@ from iotdb_cluster.client.interactive.schema_lookup import parsed
 from iotdb_cluster.client.interactive.script import COMMAND, first_of
 from iotdb_cluster.client.result import Result
 from iotdb_cluster.client.session import Session
+from iotdb_cluster.client.tables.arrow import with_blob_texts
 from iotdb_cluster.errors import CommandRefused, StatusError
 from iotdb_cluster.sql.rules import RULES
 from iotdb_cluster.sql.tree import Query
@@ -154,7 +156,8 @@ class Statements:
             if self._go_on is None:
                 return show_table(result, self._console)
             return show_table(result, self._console, max(5, self._console.height - 6), self._pause)
-        write, rows = WRITERS[self._shape], (result.schema, result.tables())
+        write = WRITERS[self._shape]
+        rows: tuple[pa.Schema, Iterator[pa.Table]] = result.schema, map(with_blob_texts, result.tables())
         rows = guarded_tables(*rows) if self._guard else rows
         if self._output is not None:
             with synced(self._output.open("wb")) as file:

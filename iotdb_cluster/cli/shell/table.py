@@ -12,7 +12,7 @@ from rich.text import Text
 
 from iotdb_cluster.cli.text import cell_texts, short_names
 from iotdb_cluster.client.result import TIME, Result
-from iotdb_cluster.client.tables.arrow import in_pieces
+from iotdb_cluster.client.tables.arrow import in_pieces, with_blob_texts
 from iotdb_cluster.types.paths import ROOT
 
 TABLE_ROWS = 500
@@ -52,7 +52,7 @@ def show_table(
     shown = 0
     if names.prefix:
         console.print(f"{names.prefix}:", style="dim", markup=False, highlight=False)
-    for part in in_pieces(result.tables(), rows_max):
+    for part in in_pieces(map(with_blob_texts, result.tables()), rows_max):
         if shown and not go_on():
             result.close()
             break

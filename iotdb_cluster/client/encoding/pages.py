@@ -18,6 +18,9 @@ from iotdb_cluster.types.helpers.bits import every_bit
 from iotdb_cluster.types.helpers.frozen import value
 from iotdb_cluster.types.schema import DataType
 
+AS_BYTES = "as bytes"
+"""A value that is not UTF-8 stays `bytes`."""
+
 _SHORT_ROWS = 1_000
 
 
@@ -57,29 +60,32 @@ def plain_floats(column: Any) -> Any:
     return column.cast(pa.string()).cast(pa.float64()) if column.type == pa.float32() else column
 
 
-def decode_rows(data: Any, data_types: Sequence[DataType], errors: str = "replace") -> Page:
+def decode_rows(data: Any, data_types: Sequence[DataType], errors: Sequence[str] = ()) -> Page:
     """A `TSQueryDataSet` with a column for each of these types; raises `MalformedInput`.
 
-    `errors` says what becomes of bytes that are not UTF-8, as in `bytes.decode`.
+    `errors` says for each column what becomes of bytes that are not UTF-8: `AS_BYTES`, or as in `bytes.decode`.
+    By default, they are replaced.
     """
+    errors = errors or ["replace"] * len(data_types)
     times = _times(data.time)
     if not len(data.valueList) == len(data.bitmapList) == len(data_types):
         raise MalformedInput(f"a page of {len(data.valueList)} columns where there should be {len(data_types)}")
     if _is_matrix(data, data_types, len(times)):
-        values = _values(b"".join(data.valueList), data_types[0], len(times) * len(data_types), errors)
+        values = _values(b"".join(data.valueList), data_types[0], len(times) * len(data_types), errors[0])
         return Page(times, tuple(map(Column, values.reshape(len(data_types), len(times)))))
-    columns = zip(data.valueList, data.bitmapList, data_types, strict=True)
-    return Page(times, tuple(_column(*each, len(times), errors) for each in columns))
+    columns = zip(data.valueList, data.bitmapList, data_types, errors, strict=True)
+    return Page(times, tuple(_column(*each, len(times)) for each in columns))
 
 
-def decode_series(data: Any, data_types: Sequence[DataType], errors: str = "replace") -> list[Page]:
+def decode_series(data: Any, data_types: Sequence[DataType], errors: Sequence[str] = ()) -> list[Page]:
     """A `TSQueryNonAlignDataSet`: for each column a page of its own. Otherwise as `decode_rows`."""
     if not len(data.timeList) == len(data.valueList) == len(data_types):
         raise MalformedInput(f"a page of {len(data.valueList)} columns where there should be {len(data_types)}")
     pages = []
-    for time, values, data_type in zip(data.timeList, data.valueList, data_types, strict=True):
+    errors = errors or ["replace"] * len(data_types)
+    for time, values, data_type, own_errors in zip(data.timeList, data.valueList, data_types, errors, strict=True):
         times = _times(time)
-        pages.append(Page(times, (Column(_values(values, data_type, len(times), errors)),)))
+        pages.append(Page(times, (Column(_values(values, data_type, len(times), own_errors)),)))
     return pages
 
 
@@ -89,12 +95,21 @@ def _times(data: bytes) -> NDArray[np.int64]:
 
 def _values(data: bytes, data_type: DataType, count: int, errors: str) -> NDArray[Any]:
     values = unpacked_column(data, data_type, count, "a page")
-    if data_type is DataType.TEXT:
+    if data_type is DataType.TEXT and errors == AS_BYTES:
+        values[:] = [_string_or_bytes(text) for text in values]
+    elif data_type is DataType.TEXT:
         values[:] = [text.decode("utf-8", errors) for text in values]
     return values.astype(NATIVE[data_type])
 
 
-def _column(data: bytes, bitmap: bytes, data_type: DataType, count: int, errors: str) -> Column:
+def _string_or_bytes(stored: bytes) -> str | bytes:
+    try:
+        return stored.decode()
+    except UnicodeDecodeError:
+        return stored
+
+
+def _column(data: bytes, bitmap: bytes, data_type: DataType, errors: str, count: int) -> Column:
     if len(bitmap) != (count + 7) // 8:
         raise MalformedInput(f"a bitmap of {len(bitmap)} bytes for {count} rows")
     if bitmap == every_bit(count):

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from iotdb_cluster.server.query.plan import planner
+from iotdb_cluster.server.query.scan import series_runs
 from tests.nodes.current_client import CurrentSession, current_session
 from tests.nodes.recorded_sql import answer_of
 from tests.nodes.rig import one_node
@@ -35,11 +37,22 @@ def mill(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CurrentSession]:
         ("SELECT heat FROM root.mill.a ALIGN BY DEVICE",
          [["Device", "heat"], [1, b"root.mill.a", 20.0], [2, b"root.mill.a", 21.0]]),
         ("SELECT * FROM root.mill.a WHERE time = 1", [["root.mill.a.s1", "root.mill.a.s2"], [1, 2.5, 20.0]]),
+        ("SELECT LAST speed, s2 FROM root.mill.a",
+         [["Timeseries", "Value", "DataType"], [2, b"root.mill.a.speed", b"3.5", b"FLOAT"],
+          [2, b"root.mill.a.s2", b"21.0", b"FLOAT"]]),
         ("COUNT TIMESERIES root.mill.a.speed", [["count(timeseries)"], [1]]),
     ],
 )  # fmt: skip
 def test_a_series_is_found_by_its_alias(mill: CurrentSession, statement: str, answer: list[list[object]]) -> None:
     assert answer == [mill.run(statement).columns, *mill.rows(statement)]
+
+
+@pytest.mark.parametrize("few_series", [1, 1_000], ids=["in runs", "as series"])
+def test_select_last_of_many_series_shows_their_aliases(mill: CurrentSession, monkeypatch, few_series: int) -> None:
+    monkeypatch.setattr(planner, "MANY_SERIES", 1)
+    monkeypatch.setattr(series_runs, "FEW_SERIES", few_series)
+    names = [name for _, name, _, _ in mill.rows("SELECT LAST speed FROM root.mill.*")]
+    assert [b"root.mill.a.speed", b"root.mill.b.speed"] == sorted(names)
 
 
 @pytest.mark.parametrize(

@@ -38,6 +38,8 @@ def hall(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CurrentSession]:
          "701: root.hall.*.s1 in order by clause shouldn't refer to more than one timeseries."),
         ("SELECT s1 FROM root.hall.* ORDER BY s9 + 1 ALIGN BY DEVICE",
          "701: s9 + 1 in order by clause doesn't exist."),
+        ("SELECT count_time(*) FROM root.hall.a HAVING count_time(s1) > 1",
+         "701: The parameter of count_time aggregation can only be '*'."),
         ("SELECT s1 FROM root.hall.a ORDER BY avg(s1)",
          "701: Raw data and aggregation hybrid query is not supported."),
         ("SELECT count(s1) FROM root.hall.a GROUP BY ([0, 9), 0ms)",

@@ -32,6 +32,7 @@ def current(node, new_name):
         "SELECT cast(t AS INT32) FROM root.d",
         "SELECT top_k(i, 'k'='-1') FROM root.d",
         "SELECT in_range(i) FROM root.d",
+        "SELECT zero_count(t) FROM root.d",
         "SELECT substring(t) FROM root.d",
         "SELECT substring(t, i) FROM root.d",
         "SELECT replace(t, t, t) FROM root.d",

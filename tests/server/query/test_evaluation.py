@@ -103,6 +103,15 @@ def test_a_row_without_a_whole_result_rounds_no_other_row(odd):
         values(large, **rows)
 
 
+def test_too_many_operators_without_a_whole_result_are_refused_rather_than_rounded():
+    """Each of the first rows makes another operator take `% 0`."""
+    zeros = " + ".join(f"0 % (s - {number})" for number in range(1, 9))
+    rows = {"times": [NOON], "s": [*range(1, 9), 100]}
+    with pytest.raises(ExpressionRefused, match="more than 6 of its operators overflow"):
+        values(f"(time + ({zeros})) % 10", **rows)
+    assert 100 == values(f"s + ({zeros})", **rows)[-1]
+
+
 def test_exact_results_beside_an_overflow_are_not_refused():
     assert [2.0**61, 2.0**63] == values("s * 2", s=[2**60, 2**62])
     assert [True, True, True] == values("s * 4 > s * 2", s=[2**60, 2**61, 2**62])

@@ -27,8 +27,8 @@ from iotdb_cluster.storage.columns.runs import Positions
 from iotdb_cluster.storage.columns.values import DECIMALS, Values, object_array
 from iotdb_cluster.storage.timeseries.read.last_points import LastPoints, SeriesTable
 from iotdb_cluster.types.identity import GroupId
-from iotdb_cluster.types.paths import ROOT, series_path
-from iotdb_cluster.types.schema import DataType, LogicalType, TimeseriesSchema
+from iotdb_cluster.types.paths import ROOT, series_path, split_series
+from iotdb_cluster.types.schema import ALIAS, DataType, LogicalType, Properties, TimeseriesSchema
 
 TEXT = DataType.TEXT
 COLUMNS = (OutputColumn("Timeseries", TEXT), OutputColumn("Value", TEXT), OutputColumn("DataType", TEXT))
@@ -61,7 +61,7 @@ class LastSeries:
     _plans: dict[GroupId, AggregatePlan] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, runs: Sequence[SeriesRun], rules: Rules) -> "LastSeries":
+    def of(cls, runs: Sequence[SeriesRun], rules: Rules, aliases: frozenset[str]) -> "LastSeries":
         """Arrange distinct series. The work for their measurements is done once for all similar devices."""
         keys: dict[ColumnKey, int] = {}
         cells = _Cells([], [], [])
@@ -77,7 +77,7 @@ class LastSeries:
             starts[kind] = len(cells.names)
             for each in run.measurements:
                 cells.key_numbers.append(keys.setdefault((each.name, each.data_type), len(keys)))
-                cells.names.append(name_of(each.name))
+                cells.names.append(name_of(_shown_name(each.name, each.props, aliases)))
                 cells.type_names.append(each.sql_type.name.encode())
         # The following arrays have an item for each device of each run, and are then repeated for its series.
         sizes = np.array([len(run.devices) for run in runs], np.int64)
@@ -105,6 +105,12 @@ class LastSeries:
         return self._plans[group]
 
 
+def _shown_name(name: str, props: Properties, aliases: frozenset[str]) -> str:
+    """The alias of a series if the query has written that, and not its name."""
+    alias = dict(props).get(ALIAS)
+    return alias if alias is not None and alias in aliases and name not in aliases else name
+
+
 def _numbered(devices: Sequence[str]) -> tuple[list[str], Positions]:
     """The distinct devices, and the position of each given one among them."""
     distinct = list(dict.fromkeys(devices))
@@ -120,7 +126,9 @@ def _device_names(devices: Sequence[str], rules: Rules) -> list[bytes]:
     return [_encoded(rules.path_text(device)) for device in devices]
 
 
-async def rows_of_few(sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules) -> Rows:
+async def rows_of_few(
+    sources: Sources, plan: AggregatePlan, condition: Predicate | None, rules: Rules, aliases: frozenset[str]
+) -> Rows:
     """A row for each series of a plan that has a point."""
     times: list[int] = []
     cells: list[tuple[bytes, bytes, bytes]] = []
@@ -130,7 +138,11 @@ async def rows_of_few(sources: Sources, plan: AggregatePlan, condition: Predicat
             text = _text_of(point[1])
             if series.schema.logical_type is LogicalType.BLOB:
                 text = _blob_text(text)
-            cells.append((_encoded(rules.path_text(series.path)), text, series.schema.type_name.encode()))
+            path = series.path
+            if series.schema.props:
+                device, name = split_series(path)
+                path = series_path(device, _shown_name(name, series.schema.props, aliases))
+            cells.append((_encoded(rules.path_text(path)), text, series.schema.type_name.encode()))
     columns = [Column(object_array([row[place] for row in cells])) for place in range(len(COLUMNS))]
     return Rows(np.array(times, np.int64), tuple(columns))
 

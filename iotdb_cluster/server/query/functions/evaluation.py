@@ -96,10 +96,12 @@ class Batch:
         found = self.computed(expression)
         if kind is DataType.DOUBLE and pa.types.is_integer(found.type):
             self._refuse_rounded(expression, found)
-        if self._whole_rows and self._splits_left:
-            for part in parts_of(expression):
-                if part in self._whole_rows:
+        for part in parts_of(expression) if self._whole_rows else ():
+            if part in self._whole_rows:
+                if self._splits_left:
                     return self._split_column(expression, self._whole_rows[part], stored_as(kind))
+                self._refuse_large_parts(expression)
+                break
         return _column(found, stored_as(kind), len(self.times))
 
     def _split_column(self, expression: Expression, is_whole: Mask, data_type: DataType) -> Column:
@@ -108,6 +110,17 @@ class Batch:
         batches = [_PartialBatch(self, chosen) for chosen in places]
         parts = [Rows(batch.times, (batch.column(expression),)) for batch in batches]
         return concat_rows(parts, (data_type,)).take(np.concatenate(places).argsort()).columns[0]
+
+    def _refuse_large_parts(self, expression: Expression) -> None:
+        """These rows are not split any further, so all of them are DOUBLE. That is exact only for small numbers."""
+        parts = [self._arrays[part] for part in parts_of(expression) if part in self._arrays]
+        if any(
+            (pa.types.is_integer(each.type) or pa.types.is_floating(each.type)) and _is_rounded(each) for each in parts
+        ):
+            raise ExpressionRefused(
+                f"{text_of(expression)[:200]}: more than {_SPLITS_MAX} of its operators overflow or take % 0, so the "
+                "other rows cannot stay exact. Leave out these rows, or write CAST(... AS DOUBLE) around each series"
+            )
 
     def mask(self, condition: Expression) -> Mask:
         """The rows at which a condition is true. Null counts as false."""

@@ -243,7 +243,7 @@ SCALARS: dict[str, Scalar] = {
     "top_k": _whole(series_functions.top_or_bottom, _same, None, "k"),
     "bottom_k": _whole(series_functions.top_or_bottom, _same, None, "k"),
     **{
-        name: _whole(series_functions.runs_of_zeros, INT64, None, "min", "max")
+        name: _whole(series_functions.runs_of_zeros, INT64, NUMBERS | {BOOLEAN}, "min", "max")
         for name in ("zero_count", "non_zero_count", "zero_duration", "non_zero_duration")
     },
     "m4": _whole(sampling.m4, _same, NUMBERS, *sampling.M4_OPTIONS),

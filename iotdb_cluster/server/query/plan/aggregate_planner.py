@@ -201,6 +201,8 @@ class AggregatePlanner:
 
     def _inputs(self, scope: Scope) -> list[Input]:
         """The rows to aggregate. If calls do not depend on other series, only a few series are open at a time."""
+        if scope.devices:
+            return [each for device in scope.devices for each in self._inputs(device)]
         feeds = _feeds(scope)
         if needs_all_rows(scope.where, *scope.aggregates):
             shared = SharedRows(self._all_rows(scope))

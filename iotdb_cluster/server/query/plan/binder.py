@@ -19,15 +19,18 @@ from iotdb_cluster.server.query.plan.scope_binder import (
     MAX_MATCHES,
     Choices,
     ScopeBinder,
+    check_combinations,
     check_matches,
     has_aggregate,
     is_full,
     patterns_below,
 )
 from iotdb_cluster.server.query.plan.scopes import BoundQuery, Scope
+from iotdb_cluster.server.query.plan.tag_devices import ConditionSeries, calls_by_device, needs_devices_apart
 from iotdb_cluster.server.query.plan.weighted_clauses import check_clauses
 from iotdb_cluster.server.query.selection import BOUND_MATCHES, Catalog, KnownSeries, OutputColumn
 from iotdb_cluster.sql.expressions import (
+    NULL,
     Call,
     Expression,
     MergedSeries,
@@ -35,6 +38,7 @@ from iotdb_cluster.sql.expressions import (
     PathText,
     Time,
     every_path,
+    merged_in,
     parts_of,
     paths_in,
     text_of,
@@ -51,6 +55,11 @@ from iotdb_cluster.types.schema import TAG, DataType, LogicalType
 DEVICE = "Device"
 _NO_TAG = "NULL"
 _ONE_NODE = "ALIGN BY DEVICE: the suffix paths can only be measurement or one-level wildcard"
+_ONLY_TIME = "a query of only the time has no rows: select a measurement, and each row has its time"
+_TAGS_WITH_ROW_GROUPS = (
+    "GROUP BY TAGS tests and pairs the series of each device by itself, but SESSION, VARIATION, CONDITION and COUNT "
+    "group the rows of all devices together: use windows of time, or ALIGN BY DEVICE"
+)
 _ANY_WINDOWS = TimeGroups(0, 1, CalendarDuration(0, 1), CalendarDuration(0, 1))
 
 MAX_READS_APART = 20_000
@@ -113,7 +122,7 @@ class Binder:
             size = len(catalog) + characters // _CHARACTERS_PER_SERIES + sum(map(len, catalog.values()))
             if size <= BOUND_MATCHES:
                 self._cache.put(self._key, _KnownStatement(self._shape, catalog, found), size)
-        return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self.times)
+        return BoundQuery(self._query, found.columns, found.distinct, found.scopes, self.times, warnings=found.warnings)
 
 
 class _Shape(NamedTuple):
@@ -198,8 +207,15 @@ class _QueryBinder(ScopeBinder):
         if self.query.last:
             return self.last_points()
         if self.query.by_device:
-            return self.by_device()
-        return self.by_tags() if self.query.tags else self.by_time()
+            bound = self.by_device()
+        elif self.query.tags:
+            bound = self.by_tags()
+        else:
+            bound = self.by_time()
+        if not self._items:
+            self.warnings[_ONLY_TIME] = None
+        # The clients of IoTDB 0.10 get the responses of that release, which has no warnings.
+        return bound if self.rules.is_strict else replace(bound, warnings=tuple(self.warnings))
 
     # ---- one row for each time
 
@@ -215,6 +231,9 @@ class _QueryBinder(ScopeBinder):
             self._check_reads(len(distinct))
             scopes = [self.scope((), [each], choices, self.series) for each in distinct.values()]
             owners = [(scope, 0) for scope in scopes]
+        self.warn_of_pairs()
+        if query.levels:
+            check_combinations(call for scope in scopes for call in scope.aggregates)
         columns = [self._column(label, place, [scope]) for label, (scope, place) in zip(distinct, owners, strict=True)]
         return self._bound((), outputs, columns, scopes)
 
@@ -246,7 +265,9 @@ class _QueryBinder(ScopeBinder):
         if scope.pushed[1] is not None:
             raise ExpressionRefused("the condition of SELECT LAST can only compare the time with constants")
         calls = tuple([Call(Function.LAST_VALUE, (each,)) for each in scope.layout.names])
-        return BoundQuery(query, LAST_COLUMNS, LAST_COLUMNS, (replace(scope, aggregates=calls),))
+        written = [nodes_of(path)[-1] for path in paths_in(*[item.expression for item in query.items])]
+        aliases = frozenset(written if self.rules.shows_aliases else ())
+        return BoundQuery(query, LAST_COLUMNS, LAST_COLUMNS, (replace(scope, aggregates=calls, aliases=aliases),))
 
     # ---- ALIGN BY DEVICE
 
@@ -336,11 +357,41 @@ class _QueryBinder(ScopeBinder):
         paths = paths_in(*[item.expression for item in items])
         groups = lists_in_hash_order(dict.fromkeys(values for path in paths for values in of_tags(Path(path))))
         outputs, parts = self._divided(items, groups, of_tags, names, *query.tags)
-        scopes = [
-            self.scope(tuple([value or _NO_TAG for value in values]), found, self.series, self.series)
-            for values, found in parts.items()
-        ]
+        selected = {split_series(series.path)[0] for path in paths for series in self.matches(path)}
+        is_divided = len(selected) > 1 and needs_devices_apart(query)
+        if is_divided and not isinstance(query.grouping, TimeGroups | None):
+            raise ExpressionRefused(_TAGS_WITH_ROW_GROUPS)
+        tested = ConditionSeries(cache(self.series), selected)
+        scopes = []
+        for values, found in parts.items():
+            labels = tuple([value or _NO_TAG for value in values])
+            if is_divided:
+                scopes.append(self._with_devices(self.scope(labels, found, self.series, None), tested))
+            else:
+                scopes.append(self.scope(labels, found, self.series, partial(tested.of_device, min(selected))))
         return self._of_parts(query.tags, outputs, scopes)
+
+    def _with_devices(self, group: Scope, tested: ConditionSeries) -> Scope:
+        """The scope of a group of tags, with one for each of its devices. Only those have the condition."""
+        kinds = dict(group.kinds)
+        known = {series.path: series for series in group.series}
+        devices = []
+        for device, calls in calls_by_device(group.aggregates).items():
+            check_combinations(calls)
+            arguments = [merged_in(call) for call in calls]
+            complete = [merged for some in arguments if all(each.paths for each in some) for merged in some]
+            if not complete:
+                continue
+            condition = self.scope((), [], self.series, partial(tested.of_device, device))
+            own = {path: known[path] for merged in complete for path in merged.paths}
+            own |= {series.path: series for series in condition.series}
+            kinds |= condition.kinds
+            devices.append(replace(condition, series=tuple(own.values()), kinds=kinds, aggregates=tuple(calls)))
+        series = {each.path: each for scope in (group, *devices) for each in scope.series}
+        if not devices:
+            # No device has all series of a call. The group still has its row.
+            devices.append(replace(group, where=NULL))
+        return replace(group, series=tuple(series.values()), kinds=kinds, devices=tuple(devices))
 
     # ---- devices and tags
 

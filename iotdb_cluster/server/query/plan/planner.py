@@ -212,10 +212,12 @@ class _Plan:
         (scope,) = bound.scopes
         condition = all_of(bound.times, scope.pushed[0])
         if bound.runs is not None:
-            return (partial(rows_of_many, sources, LastSeries.of(runs, scope.rules), condition) for runs in bound.runs)
+            batches = (LastSeries.of(runs, scope.rules, scope.aliases) for runs in bound.runs)
+            return (partial(rows_of_many, sources, series, condition) for series in batches)
         if len(scope.series) >= MANY_SERIES:
             return [partial(rows_of_many, sources, scope.last_series, condition)]
-        return [partial(rows_of_few, sources, scope.stored or AggregatePlan((), ()), condition, scope.rules)]
+        plan = scope.stored or AggregatePlan((), ())
+        return [partial(rows_of_few, sources, plan, condition, scope.rules, scope.aliases)]
 
     def columns_apart(self) -> list[RowStream]:
         """DISABLE ALIGN: an independent stream for each column."""

@@ -8,6 +8,11 @@ from iotdb_cluster.server.query.functions.aggregates import AGGREGATES, kind_of_
 from iotdb_cluster.server.query.functions.constants import COMPARING, with_typed_constants
 from iotdb_cluster.server.query.functions.options import ExpressionRefused
 from iotdb_cluster.server.query.functions.sql_types import NUMBERS, SqlType, kind_of
+from iotdb_cluster.server.query.plan.device_warnings import (
+    is_of_several_devices,
+    warning_of_condition,
+    warning_of_pairs,
+)
 from iotdb_cluster.server.query.plan.scopes import Scope
 from iotdb_cluster.server.query.selection import Catalog, KnownSeries
 from iotdb_cluster.sql.expressions import (
@@ -19,6 +24,7 @@ from iotdb_cluster.sql.expressions import (
     MergedSeries,
     Path,
     combinations,
+    every_path,
     merged_in,
     parts_of,
     paths_in,
@@ -50,6 +56,7 @@ class ScopeBinder:
         self._known = {each.path: each for found in catalog.values() for each in found}
         self._made = 0
         """The number of expressions that paths have become. Products such as `* + *` make more than they match."""
+        self.warnings: dict[str, None] = {}
         self.sort_keys = self._sort_keys()
         self.is_aggregated = any(has_aggregate(item.expression) for item in query.items)
         if query.having is not None:
@@ -58,12 +65,15 @@ class ScopeBinder:
             raise ExpressionRefused("Common queries and aggregated queries are not allowed to appear at the same time")
 
     def scope(
-        self, labels: tuple[str, ...], outputs: Sequence[Expression | None], choices: Choices, compared: Choices
+        self, labels: tuple[str, ...], outputs: Sequence[Expression | None], choices: Choices, compared: Choices | None
     ) -> Scope:
-        """A scope with these outputs. `compared` returns the series of a path in WHERE, `choices` those elsewhere."""
+        """A scope with these outputs. `compared` returns the series of a path in WHERE, `choices` those elsewhere.
+
+        Without `compared`, the scope has no condition.
+        """
         query, control = self.query, self.query.control
-        where = None if query.where is None else self._condition(query.where, compared)
-        having = None if query.having is None else self._condition(query.having, choices)
+        where = None if compared is None else self._clause("WHERE", query.where, compared)
+        having = self._clause("HAVING", query.having, choices)
         keys = [self._only(key, choices, "order by") for key in self.sort_keys]
         if control is not None:
             if has_aggregate(control):
@@ -121,15 +131,42 @@ class ScopeBinder:
     def expanded(self, expression: Expression, choices: Choices) -> list[Expression]:
         """The expressions that one expression with wildcards stands for."""
         if isinstance(expression, Call) and expression.name == "count_time":
-            return self._times(expression, choices)
+            found = self._times(expression, choices)
+            self._check_alone(expression)
+            return found
         try:
-            found = combinations(expression, choices, 2 * MAX_MATCHES - self._made)
+            found = combinations(self._with_times(expression, choices), choices, 2 * MAX_MATCHES - self._made)
         except OverflowError:
             raise ExpressionRefused(
                 f"{text_of(expression)[:200]} means more than {MAX_MATCHES} columns: select fewer series at once"
             ) from None
         self._made += len(found)
         return [_without_nulls(each) for each in found]
+
+    def _clause(self, clause: str, condition: Expression | None, choices: Choices) -> Expression | None:
+        if condition is None:
+            return None
+
+        def noted(path: Path) -> Sequence[Expression]:
+            found = choices(path)
+            if is_of_several_devices(found):
+                self.warnings[warning_of_condition(path, clause, self.query, self.rules)] = None
+            return found
+
+        return self._condition(self._with_times(condition, choices), noted)
+
+    def warn_of_pairs(self) -> None:
+        """Note each selected aggregate that combines the series of different devices only because of wildcards."""
+        parts = [part for item in self.query.items for part in parts_of(item.expression)]
+        for call in [part for part in parts if isinstance(part, Call) and part.name in AGGREGATES]:
+            paths = every_path(call)
+            if len(paths) < 2:
+                continue
+            wide = [path for path in paths if is_of_several_devices(self.series(Path(path)))]
+            # Within one group of GROUP BY LEVEL, a repeated path means the same series each time.
+            is_one_group = self.query.levels and len(set(wide)) == 1 and len(self.levels(Path(wide[0]))) == 1
+            if len(wide) > 1 and not is_one_group:
+                self.warnings[warning_of_pairs(call, self.query, self.rules)] = None
 
     def _condition(self, condition: Expression, choices: Choices, *, negated: bool = False) -> Expression:
         """A comparison must hold for all series that its paths match. A path without series is null."""
@@ -154,14 +191,26 @@ class ScopeBinder:
         (full,) = combinations(expression, lambda path: [Path(patterns_below(path.path, self.query.prefixes)[0])], 1)
         raise ExpressionRefused(f"{text_of(full)} in {clause} clause {problem}")
 
-    def _times(self, call: Call, choices: Choices) -> list[Expression]:
-        """`count_time(*)` counts the different times of all series."""
-        if call.arguments != (Path("*"),):
-            raise ExpressionRefused("The parameter of count_time aggregation can only be '*'.")
+    def _check_alone(self, call: Call) -> None:
         if any(item.expression not in (call, END_OF_GROUP) for item in self.query.items):
             raise ExpressionRefused(
                 "Count_time aggregation can only exist alone, and cannot used with other queries or aggregations."
             )
+
+    def _with_times(self, expression: Expression, choices: Choices) -> Expression:
+        """Bind each `count_time(*)` inside an expression. Its star does not make an expression for each series."""
+        if not any(isinstance(part, Call) and part.name == "count_time" for part in parts_of(expression)):
+            return expression
+        assert isinstance(expression, Call)
+        if expression.name != "count_time":
+            arguments = [self._with_times(argument, choices) for argument in expression.arguments]
+            return replace(expression, arguments=tuple(arguments))
+        return expression if merged_in(expression) else next(iter(self._times(expression, choices)), NULL)
+
+    def _times(self, call: Call, choices: Choices) -> list[Expression]:
+        """`count_time(*)` counts the different times of all series."""
+        if call.arguments != (Path("*"),):
+            raise ExpressionRefused("The parameter of count_time aggregation can only be '*'.")
         if self.query.levels or self.query.tags:
             raise ExpressionRefused(
                 "Count_time aggregation function using with group by level or tag is not supported."
@@ -248,16 +297,16 @@ def _aggregates(results: Sequence[Expression]) -> tuple[Call, ...]:
         what = "result hybrid calculation" if all(map(has_aggregate, results)) else "hybrid query"
         raise ExpressionRefused(f"Raw data and aggregation {what} is not supported.")
     parts = [part for each in results for part in parts_of(each)]
-    found = tuple(dict.fromkeys(part for part in parts if isinstance(part, Call) and part.name in AGGREGATES))
-    if not any(isinstance(part, MergedSeries) for part in parts):
-        return found
-    for call in found:
+    return tuple(dict.fromkeys(part for part in parts if isinstance(part, Call) and part.name in AGGREGATES))
+
+
+def check_combinations(aggregates: Iterable[Call]) -> None:
+    for call in aggregates:
         merged = merged_in(call)
         if len(merged) > 1 and prod(len(each.paths) for each in merged) > _MOST_COMBINATIONS:
             raise ExpressionRefused(
                 f"{text_of(call)[:200]} combines more than {_MOST_COMBINATIONS} pairs of series: select fewer"
             )
-    return found
 
 
 def _without_nulls(expression: Expression) -> Expression:

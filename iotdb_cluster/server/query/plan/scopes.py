@@ -69,6 +69,10 @@ class Scope:
     keys: tuple[Expression | None, ...] = ()
     converted: frozenset[int] = frozenset()
     """The places of the outputs whose column has a wider type, because other scopes have other numbers in it."""
+    devices: tuple["Scope", ...] = ()
+    """For GROUP BY TAGS, if each device is read by itself. Each has the condition, and all aggregates in order."""
+    aliases: frozenset[str] = frozenset()
+    """SELECT LAST shows a series under its alias if that is one of these names, which the query has written."""
 
     @cached_property
     def device(self) -> str | None:
@@ -176,7 +180,7 @@ class Scope:
     @cached_property
     def pushed_calls(self) -> AggregatePlan | None:
         """The aggregates, if all of them follow from partial aggregates of plain series, and all of WHERE is pushed."""
-        if self.pushed[1] is not None:
+        if self.pushed[1] is not None or self.devices:
             return None
         places = {series.path: place for place, series in enumerate(self.series)}
         calls: list[StoredCall] = []
@@ -213,7 +217,7 @@ class Scope:
     @cached_property
     def last_series(self) -> LastSeries:
         """The series, arranged for SELECT LAST."""
-        return LastSeries.of(runs_of(self.series), self.rules)
+        return LastSeries.of(runs_of(self.series), self.rules, self.aliases)
 
 
 @value
@@ -233,6 +237,8 @@ class BoundQuery:
     """For SELECT LAST of very many series: all of them, in batches that can be taken once. The scope has a sample."""
     classes: DeviceClasses | None = None
     """For many devices: the scopes have only the samples of these classes."""
+    warnings: tuple[str, ...] = ()
+    """Where the query most likely means something else than its user thinks."""
 
     @property
     def series(self) -> list[KnownSeries]:

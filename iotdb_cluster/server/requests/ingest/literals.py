@@ -3,8 +3,9 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import Generic, NamedTuple, TypeVar
 
-from iotdb_cluster.errors import MetadataRefused
+from iotdb_cluster.errors import MetadataRefused, RequestError
 from iotdb_cluster.server.query.functions.sql_types import SqlType, stored_as
 from iotdb_cluster.server.query.scan.catalog import CatalogReader
 from iotdb_cluster.server.requests.ingest.layout import RowColumn
@@ -18,6 +19,15 @@ from iotdb_cluster.types.schema import STRING_TYPES, DataType, LogicalType
 from iotdb_cluster.types.write_rules import CURRENT_WRITES
 
 _LIMITS = {DataType.INT32: 1 << 31, DataType.INT64: 1 << 63, LogicalType.TIMESTAMP: 1 << 63}
+
+Row = TypeVar("Row")
+
+
+class StatementRows(NamedTuple, Generic[Row]):
+    """The rows of an INSERT that can be written, and why the first of the others cannot."""
+
+    rows: Sequence[Row]
+    refusal: RequestError | None = None
 
 
 @dataclass(slots=True)
@@ -37,12 +47,13 @@ class LiteralRows:
                 self.kinds[known.path] = known.schema.logical_type or known.data_type
                 self.names[path] = split_series(known.path)[1]
 
-    def rows_of(self, statement: InsertRows) -> list[TypedRow]:
-        """The rows of a statement; raises what refuses it."""
+    def rows_of(self, statement: InsertRows) -> StatementRows[TypedRow]:
+        """The rows of a statement, but those with a value of a wrong type. Raises what refuses all of them."""
         device = statement.device
         check_device(device)
         columns: list[RowColumn] = []
         cells: list[list[bytes | None]] = []
+        refusals: dict[int, RequestError] = {}
         for written, constants in zip(statement.measurements, zip(*statement.rows, strict=True), strict=True):
             given = [constant for constant in constants if constant.value is not None]
             if not given:
@@ -52,13 +63,29 @@ class LiteralRows:
                 self.kinds[path] = _type_of_new(given)
             kind = self.kinds[path]
             columns.append(column_for(name, kind, is_aligned=statement.aligned))
-            packed = iter(packed_cells([value_of(constant, kind, name) for constant in given], kind))
-            cells.append([None if constant.value is None else next(packed) for constant in constants])
+            cells.append(_cells_of(constants, kind, name, refusals))
         rows: list[TypedRow] = []
-        for time, *row in zip(statement.times or [self.now] * len(statement.rows), *cells, strict=True):
-            own = tuple([column for column, value in zip(columns, row, strict=True) if value is not None])
-            rows.append(TypedRow(device, time, own, [value for value in row if value is not None]))
-        return rows
+        times = statement.times or [self.now] * len(statement.rows)
+        for number, (time, *row) in enumerate(zip(times, *cells, strict=True)):
+            if number not in refusals:
+                own = tuple([column for column, value in zip(columns, row, strict=True) if value is not None])
+                rows.append(TypedRow(device, time, own, [value for value in row if value is not None]))
+        return StatementRows(rows, refusals[min(refusals)] if refusals else None)
+
+
+def _cells_of(
+    constants: Sequence[Constant], kind: SqlType, name: str, refusals: dict[int, RequestError]
+) -> list[bytes | None]:
+    """The packed values of one measurement. `refusals` gets the first error of each row, by its position."""
+    values = {}
+    for number, constant in enumerate(constants):
+        if constant.value is not None:
+            try:
+                values[number] = value_of(constant, kind, name)
+            except RequestError as refusal:
+                refusals.setdefault(number, refusal.with_traceback(None))
+    packed = dict(zip(values, packed_cells(list(values.values()), kind), strict=True))
+    return [packed.get(number) for number in range(len(constants))]
 
 
 def _type_of_new(constants: Sequence[Constant]) -> SqlType:

@@ -144,7 +144,7 @@ class Statements:
             differences = await DialectComparison(self._node, session).of_statement(statement, text)
             answer = await self._answer(statement, text, context, session, differences)
             if differences:
-                answer = replace(answer, warnings=dialect_warnings(differences))
+                answer = replace(answer, warnings=[*answer.warnings, *dialect_warnings(differences)])
             query.answer = answer
             first_page = await query.page(fetch_size or 0, self._node.page_max_bytes)
             return query.id, _with_assumptions(answer, context, session), first_page
@@ -256,15 +256,17 @@ class Statements:
         )
         series = (known for scope in bound.scopes for known in scope.series)
         differences += DialectComparison(self._node, session).of_series(query, series)
-        if isinstance(statement, ExplainQuery):
-            if statement.counts_changes:
-                return await IntoChanges(planner, context, permissions).answer(bound)
-            return await planner.explain(bound)
-        if query.into:
+        if isinstance(statement, ExplainQuery) and statement.counts_changes:
+            answer = await IntoChanges(planner, context, permissions).answer(bound)
+        elif isinstance(statement, ExplainQuery):
+            answer = await planner.explain(bound)
+        elif query.into:
             into = SelectInto(self._node, self._writes, context)
             with audited("SelectInto", "", session.user, session.login.address, into.target_paths, statement=text):
-                return await into.answer(planner, bound, permissions)
-        return planner.answer(bound)
+                answer = await into.answer(planner, bound, permissions)
+        else:
+            answer = planner.answer(bound)
+        return replace(answer, warnings=[*bound.warnings, *answer.warnings]) if bound.warnings else answer
 
     def change(self, session: Session, text: str = "") -> UpdateExecutor:
         """The executor for one statement that is not a query. `text` is its SQL, if it was sent as SQL."""

@@ -1,13 +1,12 @@
 """Executes INSERT statements."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from iotdb_cluster.cluster.replication.waiting import Outcome
 from iotdb_cluster.errors import RequestError
 from iotdb_cluster.protocol.payloads.plans import encode_plan
 from iotdb_cluster.server.requests.ingest.layout import RowBlocks, blocks_of_plans, with_exact_texts
-from iotdb_cluster.server.requests.ingest.literals import LiteralRows
+from iotdb_cluster.server.requests.ingest.literals import LiteralRows, Row, StatementRows
 from iotdb_cluster.server.requests.ingest.time_units import with_likely_times
 from iotdb_cluster.server.requests.ingest.typed_rows import blocks_of_typed_rows
 from iotdb_cluster.server.requests.statements.update_context import UpdateContext
@@ -15,8 +14,6 @@ from iotdb_cluster.server.requests.writes import row_plan
 from iotdb_cluster.sql import statements as sql
 from iotdb_cluster.storage.columns.values import is_large_integer
 from iotdb_cluster.types.plans import InsertPlan, PlanKind
-
-Row = TypeVar("Row")
 
 
 class InsertStatements:
@@ -39,7 +36,7 @@ class InsertStatements:
         first, *others = statement.rows
         needs_no_check = self._rules.rounds_integers or not any(is_large_integer(each.text) for each in first)
         if self._rules.inserts_texts and needs_no_check and not others:
-            for plan in self._text_rows(statement):
+            for plan in self._text_rows(statement).rows:
                 await self._writes.execute(PlanKind.INSERT, statement.device, encode_plan(plan), self._deadline)
             return
         (outcome,) = await self.insert([statement])
@@ -49,7 +46,7 @@ class InsertStatements:
     async def _write(
         self,
         statements: Sequence[sql.InsertRows],
-        rows_of: Callable[[sql.InsertRows], Sequence[Row]],
+        rows_of: Callable[[sql.InsertRows], StatementRows[Row]],
         blocks_of: Callable[[Sequence[Row]], RowBlocks],
     ) -> list[Outcome]:
         outcomes: list[Outcome] = [None] * len(statements)
@@ -57,7 +54,8 @@ class InsertStatements:
         owners: list[int] = []
         for number, statement in enumerate(statements):
             try:
-                rows += rows_of(statement)
+                own, outcomes[number] = rows_of(statement)
+                rows += own
             except RequestError as refusal:
                 outcomes[number] = refusal
             owners += [number] * (len(rows) - len(owners))
@@ -71,7 +69,7 @@ class InsertStatements:
             outcomes[owners[row]] = outcomes[owners[row]] or error
         return outcomes
 
-    def _text_rows(self, statement: sql.InsertRows) -> list[InsertPlan]:
+    def _text_rows(self, statement: sql.InsertRows) -> StatementRows[InsertPlan]:
         """The rows that have a value, with the values as they are written."""
         plans: list[InsertPlan] = []
         for time, row in zip(statement.times or (self._node.now(),), statement.rows, strict=True):
@@ -79,4 +77,4 @@ class InsertStatements:
             if places:
                 names, texts = [statement.measurements[at] for at in places], [row[at].text for at in places]
                 plans.append(row_plan(statement.device, time, names, texts))
-        return plans
+        return StatementRows(plans)

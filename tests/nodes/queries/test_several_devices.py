@@ -1,0 +1,126 @@
+"""A path that stands for several devices. GROUP BY TAGS treats each by itself; elsewhere, IoTDB's result warns."""
+
+import re
+
+import pytest
+
+from iotdb_cluster import Session
+from iotdb_cluster.errors import StatusError
+from tests.nodes.rig import one_node
+
+OVENS = "root.w.oven.**"
+READINGS = {"north.a": (20, 90, 22), "north.b": (30, -999, 32), "south.c": (40, 95, 42)}
+"""-999 is an error code. The last readings of the ovens have different times."""
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with (
+        one_node(tmp_path_factory.mktemp("ovens")) as node,
+        Session([node.client_address], dialect="current") as session,
+    ):
+        session.execute("CREATE DATABASE root.w")
+        session.tag_keys("root.w.oven", ["hall", "id"])
+        for number, (device, heats) in enumerate(READINGS.items()):
+            for time, heat, load in zip((1, 2, 10 + number), heats, (1, 0, 2), strict=True):
+                session.execute(f"INSERT INTO root.w.oven.{device}(time, t, u) VALUES ({time}, {heat}, {load})")
+        session.execute("INSERT INTO root.w.oven.south.c(time, door) VALUES (2, true)")
+        session.execute("INSERT INTO root.w.grid(time, is_on) VALUES (1, true), (2, false)")
+        yield node
+
+
+@pytest.fixture(params=["current", "2020"])
+def session(node, request):
+    with Session([node.client_address], dialect=request.param) as session:
+        yield session
+
+
+@pytest.fixture
+def current(node):
+    with Session([node.client_address], dialect="current") as session:
+        yield session
+
+
+@pytest.mark.parametrize(
+    ("items", "condition", "north", "south"),
+    [
+        ("count(t), max_value(t)", "t > -100", (5, 90), (3, 95)),
+        ("count(t), max_value(t)", "t > 80 AND time < 5", (1, 90), (1, 95)),
+        ("count(t), stddev_pop(t)", "u = 1 OR t < 0", (3, pytest.approx(482.7, abs=0.1)), (1, 0)),
+        ("count(t), max_value(t)", "door", (0, None), (1, 95)),
+        ("count(t), max_value(t)", "door IS NULL", (6, 90), (2, 42)),
+        ("count(t), max_value(t)", "root.w.oven.**.t > 80", (1, 90), (1, 95)),
+        ("count(t), max_value(t)", "root.w.grid.is_on AND t > 25", (1, 30), (1, 40)),
+        ("count(t), max_value(t)", "root.w.oven.south.c.door", (2, 90), (1, 95)),
+        ("count(t), max_value(t)", "diff(t) > 0", (2, 90), (1, 95)),
+        ("sum(t * u), max_by(t, u)", "time > 0", (158, 22), (124, 42)),
+        ("sum(t * u), count(CASE WHEN door THEN t END)", "u < 2", (50, None), (40, 1)),
+    ],
+)
+def test_group_by_tags_tests_and_pairs_each_device_by_itself(current, items, condition, north, south):
+    rows = current.query(f"SELECT {items} FROM {OVENS} WHERE {condition} GROUP BY TAGS(hall)")
+    assert [("north", *north), ("south", *south)] == sorted(rows)
+    assert current.warning is None
+
+
+def test_windows_of_tags_have_the_readings_of_each_device(session):
+    rows = session.query("SELECT max_value(t) FROM root.w.oven.*.* WHERE t > -100 GROUP BY ([0, 20), 10ms), TAGS(hall)")
+    assert [(0, "north", 90), (0, "south", 95), (10, "north", 32), (10, "south", 42)] == sorted(rows)
+
+
+def test_an_aggregate_of_tags_may_name_two_devices(current):
+    rows = current.query("SELECT min(a.t - b.t) FROM root.w.oven.north GROUP BY TAGS(hall)")
+    assert [("north", -10)] == list(rows)
+
+
+def test_groups_of_rows_cannot_test_each_device(current):
+    with pytest.raises(StatusError, match="use windows of time, or ALIGN BY DEVICE"):
+        current.query(f"SELECT count(t) FROM {OVENS} WHERE t > 0 GROUP BY SESSION(5ms), TAGS(hall)")
+
+
+@pytest.mark.parametrize(
+    ("statement", "warning"),
+    [
+        (f"SELECT count(t) FROM {OVENS} WHERE t > 80", "t in WHERE stands for several devices.* add ALIGN BY DEVICE"),
+        (f"SELECT t FROM {OVENS} WHERE NOT (u > 0)", "u in WHERE stands for several devices"),
+        (f"SELECT count(t) FROM {OVENS} WHERE t > 80 GROUP BY LEVEL=2", "replace GROUP BY LEVEL by GROUP BY TAGS"),
+        (f"SELECT max(t) FROM {OVENS} HAVING max(t) > 80", "t in HAVING stands for several devices"),
+        (f"SELECT max(t) FROM {OVENS} GROUP BY LEVEL=3 HAVING max(t) > 80", "t in HAVING stands for several groups"),
+        (f"SELECT sum(t * u) FROM {OVENS} GROUP BY LEVEL=2", r"sum\(t \* u\) combines the series of each device"),
+        (f"SELECT max_by(t, u) FROM {OVENS}", r"max_by\(t, u\) combines.* add ALIGN BY DEVICE"),
+        (f"SELECT max(t) INTO root.peaks.::(${{5}}) FROM {OVENS} WHERE t > -100", "t in WHERE stands for several"),
+        ("SELECT time FROM root.w.oven.north.a WHERE t > 80", "a query of only the time has no rows"),
+    ],
+)
+def test_a_surprising_result_of_iotdb_has_a_warning(current, statement, warning):
+    for _ in ("bound", "from the cache"):
+        list(current.query(statement))
+        assert re.search(warning, current.warning or "")
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        f"SELECT count(t) FROM {OVENS} WHERE t > 80 ALIGN BY DEVICE",
+        f"SELECT sum(t * u) FROM {OVENS} ALIGN BY DEVICE",
+        f"SELECT t FROM {OVENS} WHERE root.w.grid.is_on",
+        "SELECT t FROM root.w.oven.north.a WHERE * > 0",
+        "SELECT max(a.t - b.t) FROM root.w.oven.north WHERE a.t > 0 AND b.t > 0",
+        "SELECT max(*.t - a.t) FROM root.w.oven.north",
+        f"SELECT sum(t * t) FROM {OVENS} GROUP BY LEVEL=2 HAVING count(t) > 0",
+    ],
+)
+def test_a_statement_that_means_what_it_says_has_no_warning(current, statement):
+    list(current.query(statement))
+    assert current.warning is None
+
+
+def test_the_result_beside_the_warning_is_that_of_iotdb(session):
+    assert [(1, 1, 1)] == list(session.query("SELECT count(t) FROM root.w.oven.*.* WHERE t > -100"))
+    assert re.search("add (ALIGN|GROUP) BY DEVICE", session.warning)
+
+
+def test_count_time_in_an_expression_is_one_count_of_all_series(current):
+    rows = current.query("SELECT 2 * count_time(*) FROM root.w.oven.north.* HAVING count_time(*) > 3")
+    assert (("2 * count_time(*)",), [(8,)]) == (rows.columns, list(rows))
+    assert current.warning is None
